@@ -158,6 +158,7 @@ pub use gen_server::history::emit::History;
 pub use gen_server::history::event::{Event, EventPage, HistoryError};
 pub use gen_server::history::events::Events;
 pub use gen_server::job::{Job, JobContext, JobFailure, NamedJob};
+pub use gen_server::later::{Later, Pending};
 #[doc(hidden)]
 pub use gen_server::method_error::error_role;
 pub use gen_server::method_error::{MethodError, Refusal, Reply};
@@ -189,6 +190,7 @@ pub use node::rebalance::{RebalanceError, Rebalanced};
 pub use node::unreadable::Unreadable;
 pub use protocol::history::{EVENT_BYTES_MAX, Position, PositionError, Retention};
 pub use protocol::jobs::JOBS_MAX;
+pub use protocol::later_replies::PENDING_REPLIES_MAX;
 pub use protocol::membership::Status;
 pub use protocol::shard::TIMERS_MAX;
 pub use protocol::tables::ROW_BYTES_MAX;

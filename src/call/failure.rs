@@ -102,9 +102,10 @@ impl From<CallError> for StoredFailure {
             CallError::Codec(reason) => (Codec(reason), PLAIN),
             CallError::Answer(AnswerError::Forgotten) => (Forgotten, PLAIN),
             // Only the node of a caller finds these.
-            CallError::Key(_) | CallError::Answer(_) | CallError::IdReused { .. } => {
-                (Failed(error.to_string()), PLAIN)
-            }
+            CallError::Key(_)
+            | CallError::Answer(_)
+            | CallError::Abandoned
+            | CallError::IdReused { .. } => (Failed(error.to_string()), PLAIN),
             CallError::Unknown { timeout_ms } => {
                 (transient(Transient::Unknown { timeout_ms }), PLAIN)
             }

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, Weak};
 use futures_util::future::{AbortHandle, AbortRegistration};
 use tokio::sync::Notify;
 
+use super::later_waits::LaterWaits;
 use super::reads::ReadLimit;
 use super::shared_reads::SharedReads;
 use crate::error::CallError;
@@ -37,6 +38,7 @@ pub(crate) struct Feeds {
     pub(crate) bytes_max: AtomicUsize,
     pub(crate) reads: Arc<ReadLimit>,
     pub(crate) shared_reads: Arc<SharedReads>,
+    pub(crate) later_waits: Arc<LaterWaits>,
 }
 
 impl Default for Feeds {
@@ -46,6 +48,7 @@ impl Default for Feeds {
             bytes_max: AtomicUsize::new(usize::MAX),
             reads: Arc::default(),
             shared_reads: Arc::default(),
+            later_waits: Arc::default(),
         }
     }
 }

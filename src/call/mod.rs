@@ -15,6 +15,7 @@
 //! | `mode.rs` | the options of a call from outside, such as read-only |
 //! | `feeds.rs` | the buffers of events that the live readers of a node share |
 //! | `shared_reads.rs` | the reads that the followers of an actor share |
+//! | `later_waits.rs` | the callers of a node that wait for later replies |
 //! | `reads.rs` | the limit on the memory of reads in progress |
 //! | `tables.rs` | the cache of loaded tables, and the limit on their memory |
 //! | `unreadable.rs` | the registry of what this release cannot read |
@@ -27,6 +28,7 @@ pub(crate) mod feeds;
 mod handler;
 mod id;
 pub(crate) mod key_privacy;
+pub(crate) mod later_waits;
 pub(crate) mod meter;
 pub(crate) mod method_meter;
 pub(crate) mod mode;
@@ -47,16 +49,16 @@ pub use id::CallId;
 pub(crate) use id::id_stamp;
 pub(crate) use outcome::json_in;
 pub(crate) use outcome::{
-    answered, failed, failure, is_refusal, is_unit, name_of_refusal, read_history_slice,
-    read_outcome, read_send_reply, refused, reused, with_json,
+    answered, deferral_in, deferred, failed, failure, is_refusal, is_unit, name_of_refusal,
+    read_history_slice, read_outcome, read_send_reply, refused, reused, with_json,
 };
 #[cfg(test)]
 pub(crate) use payload::sample_request;
 pub(crate) use payload::{
     CALL_CHAIN_MAX, CallChain, DeadlockProbe, ExistenceProbe, HandlersCall, Maintenance, Operation,
     arrival, asked_by, class_of, committed_state, delete, hold, import, is_arrival, is_plain,
-    job_request, of_encoded, of_handler, of_job, request, request_kind, resume, running,
-    set_running, state, timers, without_id,
+    job_request, later_query, of_encoded, of_handler, of_job, request, request_kind, resume,
+    running, set_running, state, timers, without_id,
 };
 pub(crate) use stub::StubTransport;
 pub(crate) use timers::ListedTimer;

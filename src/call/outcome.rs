@@ -7,6 +7,7 @@ use crate::error::{AnswerError, CallError};
 use crate::protocol::blob::Blob;
 use crate::protocol::codec;
 use crate::protocol::history::HistorySlice;
+use crate::protocol::later_replies::ReplyTicket;
 use crate::protocol::sends::SendReply;
 
 /// The first byte of an outcome: the answer follows.
@@ -16,6 +17,9 @@ const FAILED: u8 = 1;
 /// The outcome of another call with the same id follows. Release 0.2.19 reads this byte only in
 /// the reply to a request with a call hash.
 const REUSED: u8 = 2;
+/// The handler has deferred its reply. The ticket and the deadline follow. This is even, since a
+/// dedup window takes an odd first byte for a failure.
+const DEFERRED: u8 = 4;
 
 /// The prefix of a refusal: the answer follows. These bytes encode the failure `Failed("refused")`.
 /// So an actor that has forgotten the answer still reports that the call was not carried out.
@@ -98,6 +102,19 @@ pub(crate) fn failed(error: CallError) -> Blob {
 /// Marks an outcome as that of another call, whose id the request has reused.
 pub(crate) fn reused(first: &[u8]) -> Blob {
     [&[REUSED], first].concat().into()
+}
+
+/// Serializes the outcome of a call whose reply comes later, before this Unix time.
+pub(crate) fn deferred(ticket: ReplyTicket, deadline_ms: u64) -> Blob {
+    let mut bytes = vec![DEFERRED];
+    codec::write(&(ticket, deadline_ms), &mut bytes).expect("numbers can be serialized");
+    bytes.into()
+}
+
+/// The ticket and the deadline in an outcome of [`deferred`].
+#[inline]
+pub(crate) fn deferral_in(outcome: &[u8]) -> Option<(ReplyTicket, u64)> {
+    codec::read(outcome.strip_prefix(&[DEFERRED])?).ok()
 }
 
 /// The failure in an outcome, if it is one.

@@ -21,6 +21,7 @@ use crate::protocol::engine::{
     history_reply,
 };
 use crate::protocol::jobs::JobRequest;
+use crate::protocol::later_replies::{LATER_QUERY, LaterQuery};
 use crate::protocol::sends::SendRequest;
 use crate::protocol::shard::requests;
 use crate::protocol::types::{Key, RequestId};
@@ -32,7 +33,7 @@ const CALL: u8 = 0;
 const OF_HANDLER: u8 = 1;
 /// Delete the state. The next call creates it anew.
 const DELETE: u8 = crate::protocol::engine::DELETE;
-// The protocol defines the opcodes that it must recognise: 3, 4, 7, 9, 17 and 18.
+// The protocol defines the opcodes that it must recognise: 3, 4, 7, 9, 17, 18 and 21.
 /// A deadlock probe: see [`DeadlockProbe`].
 const DEADLOCK_PROBE: u8 = 5;
 /// List the timers.
@@ -117,6 +118,8 @@ pub(crate) enum Operation<'a> {
     Job(&'a [u8]),
     /// Answer this serialized query about the history.
     History(&'a [u8]),
+    /// Answer this serialized [`LaterQuery`].
+    LaterReplies(&'a [u8]),
     /// Carry out this serialized [`Maintenance`].
     Maintenance(&'a [u8]),
     /// Apply the serialized content of an import. Answers whether the actor existed.
@@ -162,6 +165,7 @@ impl<'a> Operation<'a> {
             SENDS => Self::Sends,
             JOB => Self::Job(tail),
             HISTORY_READ => Self::History(tail),
+            LATER_QUERY => Self::LaterReplies(tail),
             MAINTENANCE => Self::Maintenance(tail),
             IMPORT => {
                 let (replaces, content) = tail.split_first()?;
@@ -344,7 +348,7 @@ pub(crate) fn request_kind(request: &Request) -> RequestKind {
         Some(Operation::Call { .. } | Operation::State) => request.kind,
         Some(Operation::Timers) if !is_arrival(request) => request.kind,
         Some(Operation::Timer | Operation::Sends | Operation::Job(_)) => RequestKind::Stored,
-        Some(Operation::Version) => RequestKind::Follow,
+        Some(Operation::Version | Operation::LaterReplies(_)) => RequestKind::Follow,
         _ => RequestKind::Cast,
     }
 }
@@ -411,6 +415,13 @@ pub(crate) fn resume() -> Request {
 /// The request to hold the work of an imported actor. Answers whether it has any.
 pub(crate) fn hold() -> Request {
     requests::send_request(&SendRequest::Hold)
+}
+
+/// The request of a node whose callers wait for later replies.
+pub(crate) fn later_query(query: &LaterQuery) -> Request {
+    let mut payload = vec![LATER_QUERY];
+    codec::write(query, &mut payload).expect("our own messages can be serialized");
+    request_of(payload.into(), false)
 }
 
 /// The request that carries one of a job.

@@ -63,6 +63,10 @@ impl Calls for StubTransport {
         (self.on_ask)(request)
     }
 
+    fn call_timeout(&self) -> Duration {
+        Duration::ZERO
+    }
+
     fn scan(&self, _: &str) -> BoxStream<'static, Result<Vec<ScannedActor>, CallError>> {
         Box::pin(stream::iter([Err(CallError::NotHosted)]))
     }

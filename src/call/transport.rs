@@ -53,6 +53,9 @@ pub(crate) trait Calls {
         None
     }
 
+    /// The timeout of a call that has none of its own.
+    fn call_timeout(&self) -> Duration;
+
     /// Scans the records of all types whose keys begin with `prefix`, except tombstones. The stream
     /// ends after an error.
     fn scan(&self, prefix: &str) -> BoxStream<'static, Result<Vec<ScannedActor>, CallError>>;

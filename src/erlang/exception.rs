@@ -108,8 +108,8 @@ impl Exception {
 impl From<CallError> for Exception {
     fn from(error: CallError) -> Self {
         match error.outcome() {
-            Outcome::Unknown => Self::unknown(),
-            known => Self::with_outcome(known, untyped::code(&error), error),
+            Outcome::Unknown if error.is_temporary() => Self::unknown(),
+            outcome => Self::with_outcome(outcome, untyped::code(&error), error),
         }
     }
 }

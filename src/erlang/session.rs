@@ -4,7 +4,8 @@
 //! Erlang guarantees FIFO order between two processes, so a call after a cast sees the cast's
 //! effect. The actors of a cluster guarantee no order for concurrent calls. So the requests of one
 //! sender for one actor, or for one module, form a *lane*, in which each request starts when the
-//! previous one has ended. As in Erlang, spawned processes are not ordered.
+//! previous one has ended, or waits for a later reply. As in Erlang, spawned processes are not
+//! ordered.
 
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
@@ -20,6 +21,7 @@ use super::names::{Failed, NameId, RegisteredNames, TermResult};
 use super::rex;
 use super::signal::{ErlangCaller, Incoming, OutgoingSignals, Spawn, Watcher};
 use super::term::Term;
+use crate::call::later_waits::until_deferred;
 use crate::error::Outcome;
 use crate::log::throttle::Throttle;
 use crate::log::{one_line, warn};
@@ -31,6 +33,8 @@ pub(super) const FRAME_MAX: usize = 1 << 20;
 /// from the peer until a job ends.
 const JOBS_MAX: usize = 1_024;
 const BYTES_MAX: usize = 2 * FRAME_MAX;
+/// The same limit, if the requests that wait for later replies count too.
+const TASKS_MAX: usize = 16 * JOBS_MAX;
 /// The limit on links and monitors of a spawned process. A further one fires at once, with
 /// `system_limit`.
 const WATCHERS_MAX: usize = 16;
@@ -41,18 +45,23 @@ type JobFuture = BoxFuture<'static, JobResult>;
 
 /// The result of a job, and whom the session must notify.
 enum JobResult {
-    Request {
-        lane: LaneKey,
-        /// The name or the pid, as the sender addressed it.
-        to: Term,
-        caller: Option<ErlangCaller>,
-        answer: TermResult,
-        bytes: usize,
-    },
+    Request(LaneKey, AnsweredRequest),
+    /// A request waits for a later reply, and no longer counts as a job.
+    Deferred(LaneKey, BoxFuture<'static, AnsweredRequest>),
+    LaterReply(AnsweredRequest),
     SpawnedProcess {
         number: u32,
         reason: Term,
     },
+}
+
+struct AnsweredRequest {
+    name: NameId,
+    /// The name or the pid, as the sender addressed it.
+    to: Term,
+    caller: Option<ErlangCaller>,
+    answer: TermResult,
+    bytes: usize,
 }
 
 /// A spawned process that still runs.
@@ -97,7 +106,7 @@ impl Session {
 
     /// Whether the session is below its backpressure limits.
     pub(super) fn has_capacity(&self) -> bool {
-        self.jobs < JOBS_MAX && self.bytes < BYTES_MAX
+        self.jobs < JOBS_MAX && self.bytes < BYTES_MAX && self.running.len() < TASKS_MAX
     }
 
     /// Handles a signal. `bytes` is the size of its frame.
@@ -115,7 +124,13 @@ impl Session {
                 if let Some(name) = self.names.find(&to) {
                     let refusal =
                         Exception::bad_call("this process is in Rust, and knows no `sys`; call it");
-                    self.answer(name, to, Some(caller), Err(refusal));
+                    self.answer(AnsweredRequest {
+                        name,
+                        to,
+                        caller: Some(caller),
+                        answer: Err(refusal),
+                        bytes: 0,
+                    });
                 }
             }
             Incoming::Forward { from, name } => {
@@ -134,19 +149,17 @@ impl Session {
     pub(super) async fn finish_one(&mut self) -> Option<()> {
         // Joining fails only when the runtime shuts down.
         match self.running.join_next().await?.ok()? {
-            JobResult::Request {
-                lane,
-                to,
-                caller,
-                answer,
-                bytes,
-            } => {
-                self.bytes -= bytes;
-                self.answer(lane.1, to, caller, answer);
-                match self.lanes.get_mut(&lane).and_then(VecDeque::pop_front) {
-                    Some(next) => drop(self.running.spawn(next)),
-                    None => drop(self.lanes.remove(&lane)),
-                }
+            JobResult::Request(lane, request) => {
+                self.answer(request);
+                self.advance(&lane);
+            }
+            JobResult::Deferred(lane, request) => {
+                self.running.spawn(request.map(JobResult::LaterReply));
+                self.advance(&lane);
+            }
+            JobResult::LaterReply(request) => {
+                self.answer(request);
+                return Some(());
             }
             JobResult::SpawnedProcess { number, reason } => {
                 let process = self.processes.remove(&number).expect("it has run");
@@ -159,6 +172,14 @@ impl Session {
         }
         self.jobs -= 1;
         Some(())
+    }
+
+    /// Starts the next job of a lane.
+    fn advance(&mut self, lane: &LaneKey) {
+        match self.lanes.get_mut(lane).and_then(VecDeque::pop_front) {
+            Some(next) => drop(self.running.spawn(next)),
+            None => drop(self.lanes.remove(lane)),
+        }
     }
 
     fn request(
@@ -183,13 +204,19 @@ impl Session {
         };
         let lane = (codec::numbers_of(from), name, key);
         let entry = self.lanes.entry(lane.clone());
-        let job = work.map(move |answer| JobResult::Request {
-            lane,
+        let mut request = Box::pin(work.map(move |answer| AnsweredRequest {
+            name,
             to,
             caller,
             answer,
             bytes,
-        });
+        }));
+        let job = async move {
+            match until_deferred(request.as_mut()).await {
+                Some(answered) => JobResult::Request(lane, answered),
+                None => JobResult::Deferred(lane, request),
+            }
+        };
         match entry {
             Entry::Occupied(mut waiting) => waiting.get_mut().push_back(job.boxed()),
             Entry::Vacant(free) => {
@@ -201,8 +228,10 @@ impl Session {
         self.bytes += bytes;
     }
 
-    fn answer(&mut self, name: NameId, to: Term, caller: Option<ErlangCaller>, answer: TermResult) {
-        match (caller, answer) {
+    fn answer(&mut self, request: AnsweredRequest) {
+        let AnsweredRequest { name, to, .. } = request;
+        self.bytes -= request.bytes;
+        match (request.caller, request.answer) {
             (Some(caller), Ok(answer)) => self.outgoing.reply(self.names.pid(name), caller, answer),
             (Some(caller), Err(exception)) if self.names.is_rex(name) => {
                 let reply = rex::badrpc(exception, caller.is_plain());

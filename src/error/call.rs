@@ -108,6 +108,13 @@ pub enum CallError {
         "the answer got lost: the outcome is unknown; ask again, with the same request id to be safe"
     )]
     Lost,
+    /// The method has run, but its [later reply](crate::Context::later) will not come. Its deadline
+    /// has passed, the actor was deleted or restored, or the actor has forgotten the reply. The
+    /// work that the method began may or may not have ended, and a retry cannot tell.
+    #[error(
+        "the method has run, but its later reply has expired or was evicted, or its actor was deleted: the outcome is unknown; read the actor to learn it, since a retry cannot tell"
+    )]
+    Abandoned,
     /// Too many requests are already waiting ([backpressure](crate::guide::overload)), or the
     /// actor's outbox has no capacity for the handler's [sends](crate::Context::send), perhaps
     /// because of its [dead letters](crate::guide::errors#dead-letters). Or its node has none now
@@ -211,7 +218,7 @@ impl CallError {
     /// effects of its handler elsewhere are not undone.
     pub fn outcome(&self) -> Outcome {
         match self {
-            Self::Unknown { .. } | Self::Lost => Outcome::Unknown,
+            Self::Unknown { .. } | Self::Lost | Self::Abandoned => Outcome::Unknown,
             Self::Answer(_) => Outcome::Done,
             _ => Outcome::NotDone,
         }
@@ -228,6 +235,7 @@ impl CallError {
             | Self::IdReused { .. }
             | Self::Invalid(_)
             | Self::Superseded
+            | Self::Abandoned
             | Self::Key(_)
             | Self::TooLarge(_)
             | Self::Codec(_)
@@ -276,7 +284,7 @@ impl CallError {
     /// | 400 | the key is invalid | changes the request |
     /// | 413 | the call, or what its handler stores, sends or replies, is too large | sends less |
     /// | 422 | another call had this id | uses a new id |
-    /// | 500 | the handler failed or crashed, or a value cannot be deserialized | does not retry |
+    /// | 500 | the handler failed or crashed, a value cannot be deserialized, or a reply is abandoned | does not retry |
     /// | 503 | not done, and [temporary](Self::is_temporary) | retries on any node, with the same id |
     /// | 504 | the outcome is unknown | retries with the same id |
     ///
@@ -287,6 +295,7 @@ impl CallError {
             Self::Key(_) => 400,
             Self::TooLarge(_) => 413,
             Self::IdReused { .. } => 422,
+            Self::Abandoned => 500,
             _ if self.outcome() == Outcome::Unknown => 504,
             _ if self.is_temporary() => 503,
             _ => 500,

@@ -13,6 +13,7 @@
 //! | `filter.rs` | which calls clients outside the cluster may make |
 //! | `signatures.rs` | the arguments of each method, and a sample call |
 //! | `reply.rs`, `method_error.rs` | what a handler returns, and what a method returns |
+//! | `later.rs`, `later_wait.rs` | how a handler defers and gives a reply, and how its caller waits |
 //! | `send.rs`, `send_result.rs` | how a handler makes reliable sends, and their results |
 //! | `job.rs`, `job_type.rs` | jobs, and the list of an actor type's job types |
 //! | `history/` | events: how a handler emits them, and how clients read them |
@@ -29,6 +30,8 @@ pub(crate) mod handle;
 pub(crate) mod history;
 pub(crate) mod job;
 pub(crate) mod job_type;
+pub(crate) mod later;
+mod later_wait;
 pub(crate) mod method_error;
 pub(crate) mod raw_handle;
 mod reply;
@@ -43,6 +46,7 @@ pub(crate) mod timeout;
 pub(crate) mod timer;
 pub(crate) mod value_types;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::future::Future;
 use std::marker::PhantomData;
@@ -64,6 +68,7 @@ use crate::protocol::blob::Blob;
 use crate::protocol::dedup::REMEMBERED_MS;
 use crate::protocol::history::HistoryEdit;
 use crate::protocol::jobs::JobChange;
+use crate::protocol::later_replies::ReplyTicket;
 use crate::protocol::sends::QueuedSend;
 use crate::protocol::shard::{Cast, TimerChange};
 use crate::protocol::types::{DurabilityMode, Key};
@@ -585,6 +590,8 @@ pub struct Context<G> {
     timers: Mutex<Vec<TimerChange>>,
     sends: Mutex<Vec<QueuedSend>>,
     jobs: Mutex<Vec<JobChange>>,
+    /// The later replies that the handler has given.
+    given_replies: Mutex<BTreeMap<ReplyTicket, Blob>>,
     /// The jobs that the actor had before.
     job_names: Vec<SmolStr>,
     /// What the handler has done to the history, and the size of its events.
@@ -619,6 +626,7 @@ impl<G: GenServer> Context<G> {
             timers: Mutex::default(),
             sends: Mutex::default(),
             jobs: Mutex::default(),
+            given_replies: Mutex::default(),
             job_names: Vec::new(),
             emitted: Mutex::default(),
             last_event: 0,
@@ -674,23 +682,24 @@ impl<G: GenServer> Context<G> {
     /// Runs the handler of a read, which may look at this context and call other actors.
     ///
     /// # Errors
-    /// It has changed a timer, a job or a table, emitted an event, made a send or a cast, or
-    /// deleted the actor. Return this error, so that those changes are rolled back.
+    /// It has changed a timer, a job or a table, emitted an event, made a send or a cast, given a
+    /// later reply, or deleted the actor. Return this error, so that those changes are rolled back.
     pub async fn read_only<T>(&self, read: impl Future<Output = T>) -> Result<T, BoxError> {
         let before = self.change_counts();
         let output = read.await;
         match self.change_counts() == before {
             true => Ok(output),
-            false => Err("a read has changed timers, jobs, tables, events, sends or casts, or deleted its actor; let the method take `&mut self`".into()),
+            false => Err("a read has changed timers, jobs, tables, events, sends, casts or later replies, or deleted its actor; let the method take `&mut self`".into()),
         }
     }
 
     /// Counters that rise with each change besides that of the state.
-    pub(crate) fn change_counts(&self) -> [usize; 7] {
+    pub(crate) fn change_counts(&self) -> [usize; 8] {
         [
             lock(&self.timers).len(),
             lock(&self.sends).len(),
             lock(&self.jobs).len(),
+            lock(&self.given_replies).len(),
             lock(&self.emitted).as_ref().map_or(0, |it| it.1),
             self.handler.get().map_or(0, |it| it.cast_count()),
             self.tables.get().map_or(0, |session| session.edit_count()),

@@ -299,10 +299,15 @@ impl RawHandle {
     ) -> impl Future<Output = Result<Blob, CallError>> {
         let operation = request.payload.slice(request.call());
         let request = self.stamped(request, None);
+        let began_ms = request.made_ms;
         let outcome = match self.transport.ask(key, request, self.call_timeout) {
             Ok(started) => Either::Left(started.outcome()),
             Err(error) => Either::Right(ready(Err(error))),
         };
+        let outcome = outcome.then(move |outcome| match self.ticket_in(&outcome) {
+            Some(ticket) => Either::Left(self.await_later(ticket, None, began_ms)),
+            None => Either::Right(ready(outcome)),
+        });
         outcome.map(move |outcome| self.answer_in(outcome, &operation))
     }
 
@@ -456,7 +461,11 @@ impl RawHandle {
     ) -> Result<Blob, CallError> {
         let made_ms = request.made_ms;
         let under_way = tries.map(|tries| tries.begin(made_ms));
-        let outcome = self.send(key, request).await;
+        let began_ms = self.transport.now_ms();
+        let mut outcome = self.send(key, request).await;
+        if let Some(ticket) = self.ticket_in(&outcome) {
+            outcome = self.await_later(ticket, request.ids().once, began_ms).await;
+        }
         under_way.into_iter().for_each(InFlightTry::end);
         let by_actor = outcome.is_ok();
         let answered = self.answer_in(outcome, request.call());
@@ -500,7 +509,7 @@ impl RawHandle {
     }
 
     /// The request is borrowed, since each `async fn` would copy it twice.
-    async fn send(&self, key: KeyRef<'_>, request: &Request) -> Result<Blob, CallError> {
+    pub(super) async fn send(&self, key: KeyRef<'_>, request: &Request) -> Result<Blob, CallError> {
         if let Some(handler) = &self.handler {
             let backed_up = handler.backed_up(&*self.transport, self.call_timeout);
             Box::pin(backed_up).await?;

@@ -9,10 +9,12 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use crate::Node;
+use crate::call::later_waits::until_deferred;
 use axum::body::Body;
 use axum::extract::{Query, Request};
 use axum::http::header::{
@@ -71,6 +73,8 @@ pub(super) struct RequestLimits {
     node: Node,
     rate: Option<RateLimiter>,
     permits: SharedLimit,
+    /// The requests that wait for later replies. They are as cheap as streams.
+    waiters: SharedLimit,
 }
 
 impl Guard {
@@ -176,6 +180,7 @@ impl RequestLimits {
             node: node.clone(),
             rate: rate_max.map(|rate_max| RateLimiter::new(rate_max, Instant::now())),
             permits: limits.requests(node),
+            waiters: limits.streams(node),
         }
     }
 
@@ -199,6 +204,19 @@ impl RequestLimits {
         }
         Ok(permit)
     }
+
+    /// Runs a request. While it waits for a later reply, it counts as a waiter if it can.
+    pub(super) async fn run<F: Future>(
+        &self,
+        (permit, caller): (SharePermit, Option<ShareHolder>),
+        mut request: Pin<&mut F>,
+    ) -> F::Output {
+        if let Some(response) = until_deferred(request.as_mut()).await {
+            return response;
+        }
+        let _permit = self.waiters.try_acquire(None, caller).unwrap_or(permit);
+        request.await
+    }
 }
 
 /// Passes a request on to `next` if it is admitted.
@@ -212,13 +230,16 @@ pub(super) async fn check<F: Future<Output = Response>>(
     let authorized = guard.authorize(&head, &presented).await;
     let admitted = authorized.is_ok().then_some(Admitted { caller: None });
     let response = match authorized.and_then(|scope| Ok((scope, guard.permit(&head)?))) {
-        Ok((scope, _permit)) => match next(Request::from_parts(head, body), scope).await {
-            response if is_event_stream(response.headers()) => {
-                let tokens = Arc::clone(&guard.tokens);
-                response.map(|stream| tokens.end_at_revocation(stream, presented, scope))
+        Ok((scope, permit)) => {
+            let request = pin!(next(Request::from_parts(head, body), scope));
+            match guard.limits.run((permit, None), request).await {
+                response if is_event_stream(response.headers()) => {
+                    let tokens = Arc::clone(&guard.tokens);
+                    response.map(|stream| tokens.end_at_revocation(stream, presented, scope))
+                }
+                response => response,
             }
-            response => response,
-        },
+        }
         Err(problem) => problem.into_response(),
     };
     protected(response, admitted)

@@ -108,6 +108,9 @@ impl Problem {
             (500, Outcome::Done) => {
                 "the request was executed, but its reply is lost; do not repeat it"
             }
+            (500, Outcome::Unknown) => {
+                "the request has begun, but its result is unknown; do not repeat it before you have checked that"
+            }
             (500, _) => {
                 "this try has failed, and has changed nothing; the log of the service has the reason"
             }

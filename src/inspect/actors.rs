@@ -40,6 +40,10 @@ pub struct ActorDetails {
     pub dead_letters: Vec<DeadLetter>,
     /// How many further ones it has.
     pub dead_letters_omitted: usize,
+    /// The replies that its methods have deferred and not given, the oldest first.
+    pub pending_replies: Vec<ActorPendingReply>,
+    /// How many further ones it has.
+    pub pending_replies_omitted: usize,
     /// Its tables that have rows.
     pub tables: Vec<ActorTable>,
     /// The nodes that may have a later version.
@@ -81,6 +85,15 @@ pub struct ActorTimer {
     pub due_ms: u64,
     /// Its period, if it repeats.
     pub every_ms: Option<u64>,
+}
+
+/// A reply that a method of an actor has deferred.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ActorPendingReply {
+    /// That method, if the calls are an enum.
+    pub method: Option<String>,
+    /// When it is abandoned, in milliseconds since 1970.
+    pub deadline_ms: u64,
 }
 
 /// A table of an actor.

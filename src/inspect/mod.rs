@@ -21,7 +21,8 @@ mod status;
 pub(crate) mod work;
 
 pub use self::actors::{
-    ActorDetails, ActorResidency, ActorTable, ActorTimer, MethodInfo, RunningHandler, TypeInfo,
+    ActorDetails, ActorPendingReply, ActorResidency, ActorTable, ActorTimer, MethodInfo,
+    RunningHandler, TypeInfo,
 };
 pub(crate) use self::listing::LISTED_MAX;
 pub use self::listing::{Listing, OnNode, UnansweredNode};

@@ -253,6 +253,7 @@ impl CallSpan {
             Operation::DeadlockProbe
             | Operation::History(_)
             | Operation::Version
+            | Operation::LaterReplies(_)
             | Operation::Timers
             | Operation::State
             | Operation::Maintenance(_)

@@ -408,6 +408,7 @@ pub fn code(error: &CallError) -> &'static str {
         CallError::IdReused { .. } => "key_reused",
         CallError::Loop => "loop",
         CallError::Unknown { .. } | CallError::Lost => "unknown_outcome",
+        CallError::Abandoned => "abandoned",
         CallError::Overloaded => "overloaded",
         CallError::Full => "full",
         CallError::Key(_) => "bad_request",

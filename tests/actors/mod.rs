@@ -4,6 +4,7 @@
 //! type of its own only if that type is its subject: its constants, its serialization, or its name.
 
 pub(crate) mod account;
+pub(crate) mod auction;
 pub(crate) mod counter;
 pub(crate) mod exports;
 pub(crate) mod gate;

@@ -16,6 +16,7 @@ mod hot_spots;
 mod inspect;
 mod jobs;
 mod large;
+mod later_replies;
 mod lifecycle;
 mod mailboxes;
 mod memory;

@@ -91,7 +91,7 @@ async fn three_nodes() -> Res<Cluster> {
             .register(Company::actor())
             .register(Note::actor())
     };
-    Ok(Cluster::start(3, builder).await?)
+    Cluster::start(3, builder).await
 }
 
 #[test]

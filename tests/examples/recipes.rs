@@ -249,8 +249,7 @@ fn each_accepted_payment_is_credited_once_under_simulated_faults() {
 /// Bids for a sword, and waits for the decision.
 async fn bid(sim: &Sim, [buyer, seller]: [&str; 2], price: u64) -> Result<(), String> {
     let buyer = sim.actor::<Trader>(buyer).retry_for(MINUTE);
-    let bought = exchange::buy_and_wait(&buyer, seller.into(), price).await;
-    bought.map_err(|it| it.to_string())
+    buyer.buy(seller.into(), price).await.expect("a decision")
 }
 
 /// The gold and the swords of each trader, once all sends have arrived.

@@ -323,6 +323,18 @@ fn a_full_cluster_works_off_its_backlog() {
     simulate_all(workflows::run_until_full, seeds, cases);
 }
 
+#[test]
+fn a_waiting_caller_gets_the_first_later_reply() {
+    const SEEDS: u64 = 24;
+    let cases = [
+        "later replies",
+        "retries of pending replies",
+        "runs whose effects are checked",
+    ];
+    let seeds = at_depth(3, SEEDS, DEEP_FACTOR * SEEDS);
+    simulate_all(workflows::run_with_later_replies, seeds, (&cases, SEEDS));
+}
+
 /// With this seed, the claims are queued before a keeper with a slow disk has sent any report.
 #[test]
 fn a_queued_activation_counts_on_a_member_that_reports_later() {

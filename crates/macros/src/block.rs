@@ -11,7 +11,9 @@ use syn::{
 };
 
 use crate::function::{ATTRIBUTES, FnRole, Function, fail, named};
-use crate::types::{Returns, ambiguous_error, is_context, last_name, type_arguments, with_self};
+use crate::types::{
+    Returns, ambiguous_error, is_context, last_name, later_value, type_arguments, with_self,
+};
 
 /// The options of `#[job]`. All but the first two are constants of `Job`.
 const JOB_OPTIONS: [&str; 8] = [
@@ -139,6 +141,23 @@ impl Block {
         match self.missing {
             Some(_) => parse_quote!(::core::result::Result<#value, #role::Refusal>),
             None => parse_quote!(#role::Reply<#value>),
+        }
+    }
+
+    /// Gives each `Later` the whole reply of its method, so that the compiler checks a later
+    /// refusal too.
+    pub(crate) fn complete_later_types(&self, item: &mut ItemImpl) {
+        let signatures = item.items.iter_mut().filter_map(|item| match item {
+            ImplItem::Fn(function) => Some(&mut function.sig),
+            _ => None,
+        });
+        for signature in signatures {
+            if let Some(method) = self.calls().find(|call| call.name == signature.ident)
+                && let syn::ReturnType::Type(_, output) = &mut signature.output
+                && let Some(value) = later_value(output)
+            {
+                *value = self.reply(method);
+            }
         }
     }
 
@@ -304,6 +323,10 @@ impl Block {
     fn check(&self, function: &Function) -> Result<()> {
         let name = &function.name;
         match (&function.role, function.returns) {
+            (role, _) if function.replies_later && !matches!(role, FnRole::Write) => fail(
+                name,
+                "only a method with `&mut self` can reply later, since the actor stores the pending reply",
+            ),
             (FnRole::Create(_), _) if self.missing.is_none() => fail(
                 name,
                 "name the refusal for an actor that was not created, in the attribute: `missing = YourError::NotFound`",

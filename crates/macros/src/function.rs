@@ -11,8 +11,8 @@ use syn::{
 };
 
 use crate::types::{
-    Returns, borrows, classify, has_word, is_context, last_name, owned, type_arguments, ungrouped,
-    with_self,
+    Returns, borrows, classify, has_word, is_context, last_name, later_value, owned,
+    type_arguments, ungrouped, with_self,
 };
 
 /// The attributes of a function that the macro consumes.
@@ -24,7 +24,9 @@ pub(crate) struct Function {
     pub(crate) role: FnRole,
     pub(crate) visibility: Visibility,
     pub(crate) returns: Returns,
-    /// The type of the value, without the `Result` around it.
+    /// Whether the function returns a `Later`.
+    pub(crate) replies_later: bool,
+    /// The type of the value, without the `Result` and the `Later` around it.
     pub(crate) value: Type,
     pub(crate) output: Type,
     attributes: Vec<Attribute>,
@@ -102,12 +104,14 @@ impl Function {
             ReturnType::Type(_, output) => with_self(output, state)?,
         };
         let (returns, value) = classify(&output);
+        let later = later_value(&mut output.clone()).cloned();
         Ok(Some(Self {
             name: signature.ident.clone(),
             role,
             visibility: item.vis.clone(),
             returns,
-            value,
+            replies_later: later.is_some(),
+            value: later.unwrap_or(value),
             output,
             attributes: item.attrs.clone(),
             is_async: signature.asyncness.is_some(),

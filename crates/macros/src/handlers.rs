@@ -208,7 +208,17 @@ fn arm(block: &Block, function: &Function) -> TokenStream {
     let plain = quote_spanned!(span=> #check #reply_to::reply(#reply_to::NOBODY, &#value));
     let refusing =
         quote_spanned!(span=> #check #reply_to::reply_or_refuse(#reply_to::NOBODY, #value));
+    let is_result = may_refuse || block.missing.is_some();
+    let later = quote_spanned!(span=> #reply_to::<#reply>::NOBODY.reply_later(#value));
     let answer = match ambiguous {
+        _ if function.replies_later && !is_result => later,
+        // With an ambiguous error the reply may be no `Result`, so the refusal names its own type.
+        _ if function.replies_later => quote_spanned! {span=>
+            match #value {
+                ::core::result::Result::Ok(#value) => #later,
+                ::core::result::Result::Err(#value) => #reply_to::<::core::result::Result<(), _>>::NOBODY.refuse(#value),
+            }
+        },
         _ if block.missing.is_some() => refusing,
         Some(AmbiguousError { refuses, .. }) => quote! {
             if const #refuses { #refusing } else {

@@ -38,6 +38,7 @@ pub fn actor(options: TokenStream, item: TokenStream) -> TokenStream {
     };
     let generated = match Block::parse(options.into(), &item) {
         Ok(block) => {
+            block.complete_later_types(&mut item);
             let parts = [
                 forbid_second_block,
                 require_retention,

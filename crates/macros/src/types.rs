@@ -34,6 +34,17 @@ pub(crate) fn classify(output: &Type) -> (Returns, Type) {
     (returns, ungrouped(&value).clone())
 }
 
+/// The `T` of a `Later<T>`, which is the type or the value of its `Result`.
+pub(crate) fn later_value(output: &mut Type) -> Option<&mut Type> {
+    let name = last_name(output);
+    let first = type_arguments(output).into_iter().next()?;
+    match &*name {
+        "Later" => Some(first),
+        "Result" | "Reply" if last_name(first) == "Later" => later_value(first),
+        _ => None,
+    }
+}
+
 /// Whether a type is one of the usual errors that cannot be serialized, and so cannot be refusals.
 fn is_failure(kind: &Type) -> bool {
     matches!(&*last_name(kind), "BoxError" | "CallError")

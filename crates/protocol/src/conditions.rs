@@ -161,6 +161,11 @@ impl ClusterConditions {
         self.has_level(3)
     }
 
+    /// Whether all members keep later replies, and can wait for one.
+    pub fn knows_later_replies(&self) -> bool {
+        self.has_level(3)
+    }
+
     /// The current epoch for an actor whose owner has the generation `gen_`. Its shard may have
     /// installed a view before these conditions.
     pub fn epoch_of(&self, gen_: Epoch) -> Epoch {

@@ -260,6 +260,12 @@ defects! {
     PausedTimerFires,
     /// An actor whose work is held delivers its sends to other actors.
     HeldSendDelivered,
+    /// A later reply is replaced by the next one that a handler gives.
+    ReplyGivenTwice,
+    /// Only the dedup window has the id of a call whose reply is pending.
+    PendingIdEvicted,
+    /// A given reply leaves with the next version, although no caller's node has it.
+    GivenReplyDropped,
     /// A shard admits a call in restore mode.
     CallInRestoreMode,
     /// A pending request is retransmitted after restore mode has begun.

@@ -264,6 +264,8 @@
 //!   has a stamp. An actor that may have dropped such an id does not execute it.
 //! - **Reused ids** (`dedup/fingerprint.rs`). A request is refused if its method or an argument
 //!   differs from those of the first request with its id.
+//! - **Later replies** (`later_replies.rs`). A handler may defer its reply, which a later one gives
+//!   once. The actor keeps the call's id until then, and the reply until a caller's node has it.
 //! - **Commit** (`shard/backup/mod.rs`). A change and its reply are committed atomically in one
 //!   version. A failure is a reply like any other. A request that changed nothing, and whose client
 //!   gave no id, makes no version.
@@ -440,6 +442,7 @@ pub mod durability;
 pub mod engine;
 pub mod history;
 pub mod jobs;
+pub mod later_replies;
 pub mod lease;
 pub mod limit;
 pub mod load;

@@ -1,6 +1,6 @@
 //! The snapshot format: what the keepers store of an actor, namely its state, its timers, its
-//! send state, its jobs, its history, its attempts, its tables, its dead letters and its dedup
-//! window.
+//! send state, its jobs, its history, its attempts, its tables, its dead letters, its later
+//! replies and its dedup window.
 
 use std::ops::Range;
 
@@ -14,6 +14,7 @@ use super::dedup::{self, DEDUP_BYTES_MAX, DedupWindow};
 use super::defect::Planted;
 use super::history::{HistoryQuery, HistorySlice, StoredHistory};
 use super::jobs::{JobTable, StoredJob};
+use super::later_replies::{LaterTable, StoredLater};
 use super::sends::SendState;
 use super::tables::StoredTable;
 use super::timer::StoredTimer;
@@ -57,6 +58,9 @@ pub struct Snapshot {
     /// The work that has failed. The dead letters of sends may outlive the state.
     #[serde(default, skip_serializing_if = "is_default")]
     pub dead_letters: DeadLetters,
+    /// The replies that handlers have deferred. A given one may outlive the state.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub later_replies: LaterTable,
     /// Unknown fields of later releases. They belong to the state, and are deleted with it.
     #[serde(default)]
     pub later: UnknownFields,
@@ -130,17 +134,20 @@ pub fn job_count(snapshot: &[u8]) -> u64 {
 
 /// How many dead letters a serialized [`Snapshot`] has.
 pub fn dead_letter_count(snapshot: &[u8]) -> u64 {
-    let peek = || {
-        let (_, mut remaining) = split_at_jobs(snapshot)?;
-        skip_list(&mut remaining)?;
-        take_option(&mut remaining)?;
-        for _ in 0..codec::take_varint(&mut remaining)? {
-            codec::take::<(MessageId, Evidence, u64)>(&mut remaining).ok()?;
-        }
-        skip_list(&mut remaining)?;
-        codec::take_varint(&mut remaining)
-    };
+    let peek = || codec::take_varint(&mut from_dead_letters(snapshot)?);
     peek().unwrap_or(0)
+}
+
+/// The serialized dead letters, and the fields after them. None if the snapshot ends before.
+fn from_dead_letters(snapshot: &[u8]) -> Option<&[u8]> {
+    let (_, mut remaining) = split_at_jobs(snapshot)?;
+    skip_list(&mut remaining)?;
+    take_option(&mut remaining)?;
+    for _ in 0..codec::take_varint(&mut remaining)? {
+        codec::take::<(MessageId, Evidence, u64)>(&mut remaining).ok()?;
+    }
+    skip_list(&mut remaining)?;
+    Some(remaining)
 }
 
 /// Whether a serialized [`Snapshot`] has sends, high-water marks or jobs, which make progress
@@ -211,6 +218,17 @@ pub(crate) fn locate_entries(snapshot: &[u8]) -> Option<(usize, Range<usize>)> {
 pub fn replies(snapshot: &[u8]) -> impl Iterator<Item = (RequestId, &[u8])> {
     let (_, entries) = locate_entries(snapshot).unwrap_or_default();
     dedup::replies(&snapshot[entries])
+}
+
+/// The ids of the later replies in a serialized [`Snapshot`] that are given.
+pub fn given_replies(snapshot: &[u8]) -> impl Iterator<Item = RequestId> {
+    let peek = || {
+        let mut remaining = from_dead_letters(snapshot)?;
+        skip_list(&mut remaining)?;
+        codec::take::<LaterTable>(&mut remaining).ok()
+    };
+    let replies = peek().unwrap_or_default().0.into_iter();
+    replies.filter_map(|reply| reply.is_given.then(|| reply.main_id()))
 }
 
 /// Skips a list of structs.
@@ -302,6 +320,9 @@ pub struct SnapshotRef<'a> {
     /// As in [`Snapshot::dead_letters`].
     #[serde(skip_serializing_if = "is_default")]
     pub dead_letters: &'a [StoredDeadLetter],
+    /// As in [`Snapshot::later_replies`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub later_replies: &'a [StoredLater],
     /// As in [`Snapshot::later`].
     #[serde(skip_serializing_if = "UnknownFields::is_empty")]
     pub later: &'a UnknownFields,
@@ -353,6 +374,7 @@ mod tests {
                 attempts: &[],
                 tables: &[],
                 dead_letters: &[],
+                later_replies: &[],
                 content,
                 dedup,
                 named_timers: &[],
@@ -393,6 +415,7 @@ mod tests {
                 attempts: &[],
                 tables: &[],
                 dead_letters: &[],
+                later_replies: &[],
                 content,
                 dedup: &dedup,
                 named_timers: &[],
@@ -441,6 +464,7 @@ mod tests {
                     attempts: AttemptLog::default(),
                     tables: Vec::new(),
                     dead_letters: DeadLetters::default(),
+                    later_replies: LaterTable::default(),
                     content,
                     dedup: dedup.clone(),
                     named_timers,

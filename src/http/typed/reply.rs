@@ -1,7 +1,7 @@
 //! Makes the JSON of a method's reply or refusal, as `axum::Json` would make it of the same value.
 //!
 //! The actor usually writes that JSON itself. A reply has only MessagePack if release 0.2.18 has
-//! stored it, if its node lacks the feature `http`, or if the JSON is too large.
+//! stored it, if it comes later, if its node lacks the feature `http`, or if the JSON is too large.
 
 use std::sync::Arc;
 

@@ -1,6 +1,7 @@
 //! Answers the requests to a typed API. It authorizes each one before it reads the body, counts the
 //! request against a limit, or contacts an actor.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -74,8 +75,9 @@ impl ApiResponder for TypedResponder {
             let grant = self.authorize(&endpoint, &request).await?;
             let caller = grant.share_holder();
             admitted = (self.privilege(&grant) == Privilege::Client).then_some(Admitted { caller });
-            let _permit = self.limits.permit(Some(endpoint.share_holder()), caller)?;
-            self.execute(endpoint, grant, &request, body).await
+            let permit = self.limits.permit(Some(endpoint.share_holder()), caller)?;
+            let execution = pin!(self.execute(endpoint, grant, &request, body));
+            self.limits.run((permit, caller), execution).await
         };
         let response = response
             .await

@@ -35,6 +35,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::platform::Platform;
 use super::stop_schedule::{DEPART_MAX, END_MAX, StopSchedule};
 use super::{alarms, backup_file, jobs, slow_handlers};
+use crate::call::later_waits::{LEAVE_GRACE, LEAVE_PAUSE};
 use crate::error::Failure;
 use crate::error::Stopped;
 use crate::host::registry::NameClaim;
@@ -268,7 +269,13 @@ async fn hand_over(shared: &Shared, for_good: bool, quiesce_max: Duration) -> Re
     if !timeout(suspicion, answered).await.unwrap_or(false) {
         return Err(Failure::NotHandedOver);
     }
+    let later_replies = async {
+        while !shared.subscriptions.feeds.later_waits.is_empty() {
+            tokio::time::sleep(LEAVE_PAUSE).await;
+        }
+    };
     quiesce(shared, quiesce_max).await;
+    let _ = timeout(LEAVE_GRACE.min(quiesce_max / 2), later_replies).await;
     if !has_members {
         return Ok(()); // a solo node has nobody to hand over to
     }

@@ -283,6 +283,7 @@ impl ActiveActor {
                 )));
             }
             Some(Operation::History(query)) => history::answer(&live.backup, query),
+            Some(Operation::LaterReplies(query)) => live.report_later(this_node, query),
             Some(Operation::Delete) => live.delete(hosting, instance, this_node),
             Some(Operation::Timers) => live.timers(),
             Some(Operation::State) => live.serialized_state(),

@@ -67,6 +67,7 @@ impl Done {
             && self.change.history.is_none()
             && self.change.tables.is_none()
             && self.change.dead_letters.is_none()
+            && self.change.later_replies.is_none()
             && self.casts.is_empty()
             && !backup.is_timer_firing()
             && !call::is_refusal(&self.reply)

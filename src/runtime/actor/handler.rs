@@ -16,6 +16,7 @@ use crate::gen_server::{BoxError, Context, GenServer, HandlerTime, read_call, re
 use crate::protocol::blob::Blob;
 use crate::protocol::history::HistoryEdit;
 use crate::protocol::jobs::JobChange;
+use crate::protocol::later_replies::LaterChange;
 use crate::protocol::sends::{Delivery, QueuedSend, SendChange};
 use crate::protocol::shard::{Backup, BackupChange, Cast, StateChange, TimerChange};
 use crate::stored::compare::ignored_values;
@@ -25,6 +26,7 @@ use super::activation::Instance;
 use super::done::Done;
 use super::history::HistoryEditor;
 use super::hosting::{HandlerFuture, HandlerInput, Hosting, OF_ITS_TYPE};
+use super::later_replies::{self, ReplyWaiter};
 use super::live::{DecodedState, Live, state_error, unreadable_state};
 use super::{tables, unknown_fields, unreadable};
 use crate::runtime::sends::outbox;
@@ -42,6 +44,7 @@ struct HandlerOutput {
     jobs: Vec<JobChange>,
     history: Option<HistoryEdit>,
     tables: Option<Box<TableSession>>,
+    later_replies: Option<Box<LaterChange>>,
     deletes: bool,
 }
 
@@ -100,6 +103,12 @@ impl Live {
         let call_transport = transport.take();
         let call_transport = call_transport.unwrap_or_else(|| Arc::clone(&this_node.transport));
         let due = backup.overdue(now_ms);
+        let waiter = match delivery {
+            _ if !is_awaited => ReplyWaiter::Nobody,
+            Some(_) => ReplyWaiter::Sender,
+            None if waiting.is_empty() => ReplyWaiter::Client,
+            None => ReplyWaiter::Handler,
+        };
         let mut cx = Context::new(
             &instance.key,
             next,
@@ -169,12 +178,13 @@ impl Live {
             return Err(CallError::Codec(format!("the reply: {HIDDEN_NULL}")));
         }
         let is_unchanged = answer.is_unchanged;
-        let reply = answer.into_outcome(mode);
+        let mut reply = answer.into_outcome(mode);
+        let is_deferred = call::deferral_in(&reply).is_some();
         // Only now, since the handler's own calls would have inherited it.
         if skips_creation {
             mode.insert(CallMode::NO_CREATE);
         }
-        if counts_before.is_some_and(|before| before != cx.change_counts())
+        if counts_before.is_some_and(|before| is_deferred || before != cx.change_counts())
             && !call::is_refusal(&reply)
         {
             if is_read_only {
@@ -184,6 +194,13 @@ impl Live {
             mode.remove(CallMode::NO_CREATE);
         }
         *transport = cx.take_transport();
+        let given = cx.take_given_replies();
+        let mut later_replies = None;
+        if is_deferred || !given.is_empty() {
+            let call = ((hosting.variant_of)(encoded).unwrap_or_default(), waiter);
+            let change = later_replies::change_of(backup, this_node, call, &mut reply, given)?;
+            later_replies = Some(Box::new(change));
+        }
         let output = HandlerOutput {
             reply,
             is_unchanged,
@@ -194,6 +211,7 @@ impl Live {
             jobs: cx.take_jobs(),
             history: cx.take_history_edit(),
             tables: cx.tables.take(),
+            later_replies,
             deletes: cx.deletes(),
         };
         self.changes_of(
@@ -238,6 +256,7 @@ impl Live {
             mut jobs,
             history,
             tables,
+            later_replies,
             deletes,
         } = output;
         let Self { backup, state, .. } = self;
@@ -276,6 +295,7 @@ impl Live {
             timers,
             send_change,
             jobs,
+            later_replies,
             ..BackupChange::default()
         };
         let editor = HistoryEditor {

@@ -7,6 +7,7 @@ use crate::log::{one_line, warn};
 use crate::protocol::blob::Blob;
 use crate::protocol::dedup::IdWindow;
 use crate::protocol::engine::{Ran, Request};
+use crate::protocol::later_replies::ReplyTicket;
 use crate::protocol::sends::Delivery;
 use crate::protocol::shard::{FailureKind, IdVerdict, Retry};
 
@@ -98,6 +99,8 @@ pub(super) fn reply_to_retry(retry: Retry) -> Option<Blob> {
         Retry::Replied(reply) => Some(reply),
         Retry::Executed => Some(call::failed(CallError::Answer(AnswerError::Forgotten))),
         Retry::Failed => Some(call::failed(CallError::FailureForgotten)),
+        // The caller finds no reply with this ticket.
+        Retry::Abandoned => Some(call::deferred(ReplyTicket(0), 0)),
         Retry::Unknown => None,
     }
 }

@@ -32,6 +32,7 @@
 //! | `sends.rs` | handles the sends that arrive, and answers the courier |
 //! | `timers.rs` | fires a due timer |
 //! | `jobs.rs` | answers the tasks of the actor's jobs |
+//! | `later_replies.rs` | checks a deferred reply, and answers the nodes that wait for one |
 //! | `dead_letters.rs` | logs, describes, retries and discards the work that has failed |
 //! | `history.rs` | prepares the changes of the history, and answers its readers |
 //! | `tables.rs` | prepares the changes of the tables, and rewrites or discards one |
@@ -58,6 +59,7 @@ pub(crate) mod hosting;
 mod ids;
 mod import;
 mod jobs;
+mod later_replies;
 mod live;
 mod maintenance;
 pub(crate) mod poison;

@@ -69,6 +69,7 @@ pub(super) fn backup(content: SnapshotContent<Raw<'_>>, named_timers: &[&StoredT
         attempts: &[],
         tables: &[],
         dead_letters: &[],
+        later_replies: &[],
         content,
         dedup: &DedupWindow::default(),
         named_timers,

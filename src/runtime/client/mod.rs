@@ -46,6 +46,7 @@ use crate::protocol::blob::Blob;
 use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::dedup::IdStamp;
 use crate::protocol::engine::{CallAnswer, Located, Page, Request, Selection};
+use crate::protocol::later_replies::LATER_QUERY;
 use crate::protocol::membership::Status;
 use crate::protocol::shard::requests;
 use crate::protocol::types::{ActorKind, DurabilityMode, DurableSince, Key, KeyRef};
@@ -230,7 +231,9 @@ impl Calls for NodeTransport {
         time_limit: Option<Duration>,
     ) -> Result<StartedCall, CallError> {
         let (shared, is_handler) = (&*self.node()?, matches!(self, Self::Internal(_)));
-        let shard = match is_handler && shared.lifecycle.is_leaving() {
+        // A query for later replies belongs to calls that have begun.
+        let has_begun = || is_handler || request.call().first() == Some(&LATER_QUERY);
+        let shard = match shared.lifecycle.is_leaving() && has_begun() {
             true => &shared.shards[shard_of(key)],
             false => shared.shard_that_serves(shard_of(key))?,
         };
@@ -310,6 +313,11 @@ impl Calls for NodeTransport {
             // A handler may run for a call that has the only permit.
             Self::Internal(_) => None,
         }
+    }
+
+    fn call_timeout(&self) -> Duration {
+        self.node()
+            .map_or(Duration::ZERO, |node| node.config.call_timeout)
     }
 
     fn scan(&self, prefix: &str) -> BoxStream<'static, Result<Vec<ScannedActor>, CallError>> {

@@ -252,6 +252,10 @@ impl Calls for SimCalls {
         })))
     }
 
+    fn call_timeout(&self) -> Duration {
+        Duration::from_millis(TIMEOUT_MS)
+    }
+
     fn scan(&self, prefix: &str) -> BoxStream<'static, Result<Vec<ScannedActor>, CallError>> {
         let found = self.wait(None, |reply| WorldCommand::Scan(prefix.to_owned(), reply));
         Box::pin(stream::once(async { found.await.ok_or(CallError::Lost) }))

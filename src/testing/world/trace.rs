@@ -294,7 +294,10 @@ impl RunTrace {
 
 /// Formats the reply or the error in an outcome.
 pub(crate) fn shown(outcome: &[u8]) -> String {
-    call::read_outcome(outcome).map_or_else(|error| error.to_string(), value)
+    match call::deferral_in(outcome) {
+        Some(_) => "the reply comes later".to_owned(),
+        None => call::read_outcome(outcome).map_or_else(|error| error.to_string(), value),
+    }
 }
 
 fn timer_label(timer: &StoredTimer) -> String {
@@ -339,6 +342,7 @@ fn asked(request: &Request) -> Option<String> {
         | Operation::History(_)
         | Operation::DeadlockProbe
         | Operation::Version
+        | Operation::LaterReplies(_)
         | Operation::Maintenance(_)
         | Operation::Import { .. } => None,
     }

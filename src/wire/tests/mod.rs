@@ -13,6 +13,7 @@ mod frames;
 mod history;
 mod jobs;
 mod later;
+mod later_replies;
 mod load;
 mod members;
 pub(crate) mod recorded;

@@ -45,6 +45,7 @@ fn one_of_each() -> Vec<CallError> {
         CallError::Loop,
         CallError::Unknown { timeout_ms: 0 },
         CallError::Lost,
+        CallError::Abandoned,
         CallError::Overloaded,
         CallError::Full,
         CallError::Key(""),
@@ -61,6 +62,7 @@ fn stated_rule(variant: &str, status: &str) -> &'static str {
     match (variant, status) {
         (_, "503") => "not_done yes",
         (_, "504") => "unknown yes",
+        ("Abandoned", _) => "unknown no",
         ("Answer", _) => "done no",
         _ => "not_done no",
     }

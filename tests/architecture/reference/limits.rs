@@ -17,6 +17,8 @@ const LIMITS: &str = "
 | Nesting of arrays | encoding/packed.rs | DEPTH_MAX |
 | Mailbox | protocol/src/engine/calls/backpressure.rs | waiting_max / SHARDS / KEY_SHARE |
 | Time for a call | config/mod.rs | call_timeout |
+| Pending later replies | protocol/src/later_replies.rs | PENDING_REPLIES_MAX |
+| Size of the later replies | protocol/src/later_replies.rs | GIVEN_BYTES_MAX |
 | Named timers | protocol/src/shard/schedule.rs | TIMERS_MAX |
 | Sends in an actor's outbox | protocol/src/sends/outbox.rs | OUTBOX_SENDS_MAX |
 | Size of an outbox | protocol/src/sends/outbox.rs | OUTBOX_BYTES_MAX |

@@ -18,6 +18,7 @@ mod history;
 mod ids;
 mod jobs;
 mod keeper;
+mod later_replies;
 mod lease;
 mod log_patches;
 mod loose;

@@ -223,7 +223,7 @@ fn of_retry(retry: Retry) -> Ran {
         Retry::Replied(reply) => reply,
         Retry::Executed => Reply::Bare { failed: false }.write(),
         Retry::Failed => Reply::Bare { failed: true }.write(),
-        Retry::Unknown => return Ran::Unknown,
+        Retry::Abandoned | Retry::Unknown => return Ran::Unknown,
     };
     Ran::Done { reply, data: None }
 }

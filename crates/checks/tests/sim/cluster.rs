@@ -21,7 +21,7 @@ use super::plan::Plan;
 use super::process::Process;
 use super::upgrade::Upgrade;
 use super::workflows::messages::Message;
-use super::workflows::{NodeEvent, Reader};
+use super::workflows::{LaterCaller, NodeEvent, Reader};
 use statekeeper_harness::rng::Rng;
 
 /// The wall-clock time of all nodes when a run begins, as Unix time in milliseconds.
@@ -183,6 +183,7 @@ pub struct Cluster {
     pub silent: BTreeSet<Place>,
     pub clients: Clients,
     pub readers: Vec<Reader>,
+    pub later_callers: Vec<LaterCaller>,
     /// The messages whose handlers an operator has fixed.
     pub fixed: BTreeSet<Message>,
     pub faults: Faults,
@@ -248,6 +249,7 @@ impl Cluster {
             silent: BTreeSet::new(),
             clients: Clients::new(&plan),
             readers: Vec::new(),
+            later_callers: Vec::new(),
             fixed: BTreeSet::new(),
             faults: Faults::default(),
             upgrade: Upgrade::draw(seed),

@@ -76,6 +76,7 @@ fn is_found(defect: Defect, recorded: &Recorded) -> bool {
         "full_stores" => (memory::run_with_disks, 500),
         "workflows" => (workflows::run, 512),
         "backlog" => (workflows::run_until_full, 128),
+        "later_replies" => (workflows::run_with_later_replies, 128),
         "activations" => (activations::run, 128),
         "join" => (activations::join::run, 128),
         _ => panic!("{FILE}: '{kind}' is no kind of run"),

@@ -104,6 +104,8 @@ pub struct Plan {
     pub events_kept: Option<u64>,
     /// In those runs: whether the clients fill the memory budgets.
     pub fills_memory: bool,
+    /// In those runs: whether some callers wait for later replies.
+    pub has_later_replies: bool,
 }
 
 /// How many machines there are where nodes share them.
@@ -174,6 +176,7 @@ impl Plan {
             calls_with_ids: 0,
             events_kept: None,
             fills_memory: false,
+            has_later_replies: false,
         };
         // No RNG here: another draw would change the runs of all seeds.
         plan.shares_machines = plan.clients == 3;

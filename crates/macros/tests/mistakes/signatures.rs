@@ -103,4 +103,13 @@ impl RenamedBlock {
     fn set(&mut self) {}
 }
 
+struct LaterRead;
+
+#[statekeeper::actor(name = "a")]
+impl LaterRead {
+    fn get(&self, cx: &statekeeper::Context<Self>) -> statekeeper::Later<u8> {
+        cx.later().0
+    }
+}
+
 fn main() {}

@@ -6,6 +6,8 @@
 //! ```
 //! Only the entry of a client's id can have details. No stored reply begins with their first byte.
 
+use serde::{Deserialize, Serialize};
+
 use super::super::blob::Blob;
 use super::super::types::RequestId;
 use super::call_hash::CallHash;
@@ -29,7 +31,8 @@ const _: () = assert!(SPAN_MAX < FORWARDED);
 
 /// The stamp and the call fingerprint that an entry stores with a client id. The default is empty,
 /// which release 0.2.19 can read.
-#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
+#[serde(transparent)]
 pub struct IdDetails(Blob);
 
 impl IdDetails {
@@ -45,6 +48,11 @@ impl IdDetails {
 
     pub(crate) fn bytes(&self) -> &[u8] {
         &self.0
+    }
+
+    /// Whether they belong to another call than that of the fingerprint.
+    pub(crate) fn contradict(&self, fingerprint: &Fingerprint) -> bool {
+        fingerprint.contradicts(self.0.get(size_of::<IdStamp>()..).unwrap_or_default())
     }
 }
 

@@ -77,8 +77,8 @@ impl PendingWrite<'_> {
         Some(WriteCost { adds, frees })
     }
 
-    /// The bytes that the change adds to the history, the tables, the outbox, the jobs and the dead
-    /// letters.
+    /// The bytes that the change adds to the history, the tables, the outbox, the jobs, the dead
+    /// letters and the later replies.
     #[inline]
     fn beside_state(&self) -> usize {
         let change = self.change;
@@ -101,7 +101,11 @@ impl PendingWrite<'_> {
                 .saturating_sub(self.backup.dead_letters().weight())
         });
         let of_jobs = self.backup.jobs().growth(&change.jobs);
-        of_history + of_tables + of_sends + of_jobs + of_dead_letters
+        let of_later = change
+            .later_replies
+            .as_ref()
+            .map_or(0, |later| later.growth());
+        of_history + of_tables + of_sends + of_jobs + of_dead_letters + of_later
     }
 }
 

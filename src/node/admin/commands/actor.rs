@@ -248,7 +248,7 @@ async fn call(node: &Node, arguments: CallArguments, is_interactive: bool) -> Co
         ..arguments.actor.address(node)
     };
     let failed = |error: CallError| match id {
-        Some(id) if error.outcome() == Outcome::Unknown => {
+        Some(id) if error.outcome() == Outcome::Unknown && error.is_temporary() => {
             format!("{error}; with --id {id}, a retry counts only once").into()
         }
         _ => AdminError::from(error),

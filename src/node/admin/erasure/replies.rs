@@ -27,7 +27,8 @@ const REPLIES: ItemSearch<RequestId> = ItemSearch {
         // Skip `()`, which has no data. An eviction itself replies with it, so each erasure would
         // otherwise leave work for the next.
         let replies = snapshot::replies(snapshot).filter(|(_, reply)| !call::is_unit(reply));
-        replies.map(|(id, _)| id).collect()
+        let ids = replies.map(|(id, _)| id);
+        ids.chain(snapshot::given_replies(snapshot)).collect()
     },
 };
 

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::inspect::work::{JobInfo, WaitingSends};
 use crate::inspect::{
-    ActorDetails, ActorResidency, ActorTable, ActorTimer, LISTED_MAX, Listing, OnNode,
-    RunningHandler, UnansweredNode,
+    ActorDetails, ActorPendingReply, ActorResidency, ActorTable, ActorTimer, LISTED_MAX, Listing,
+    OnNode, RunningHandler, UnansweredNode,
 };
 use crate::node::{jobs, sends};
 use crate::protocol::blob::Blob;
@@ -27,6 +27,7 @@ use crate::runtime::jobs::tasks::JobStatus;
 use crate::runtime::shard::handle::shard_of;
 use crate::runtime::shared::Shared;
 use crate::saved::name_of;
+use crate::util::clock::now_ms;
 use crate::util::sync::lock;
 
 /// One node's copy of an actor.
@@ -143,7 +144,7 @@ fn running_handler(shared: &Shared, actor: &Instance) -> Option<RunningHandler> 
     })
 }
 
-/// Adds the timers, jobs, sends, dead letters and tables of a record.
+/// Adds the timers, jobs, sends, dead letters, pending replies and tables of a record.
 async fn add_work(
     shared: &Shared,
     key: &Key,
@@ -183,6 +184,15 @@ async fn add_work(
     let describe = |letter| describe(key, letter, |key| name_of(key.kind(), &names));
     details.dead_letters = letters.items.iter().map(describe).collect();
     details.dead_letters_omitted = letters.omitted;
+    let later_replies = snapshot.later_replies.0.iter();
+    let pending = later_replies.filter(|reply| reply.is_pending(now_ms()));
+    let pending = pending.map(|reply| ActorPendingReply {
+        method: (!reply.method.is_empty()).then(|| reply.method.to_string()),
+        deadline_ms: reply.deadline_ms,
+    });
+    let pending = Listing::of(pending.collect()).truncated(LISTED_MAX);
+    details.pending_replies = pending.items;
+    details.pending_replies_omitted = pending.omitted;
     if let Some(send_state) = snapshot.send_state {
         let sends =
             Listing::of(waiting_sends(shared, key, &send_state.outbox)).truncated(LISTED_MAX);

@@ -140,7 +140,15 @@ fn remove_new_fields(value: &mut Value) {
         Value::Array(items) => items.iter_mut().for_each(remove_new_fields),
         Value::Map(fields) => fields.retain_mut(|(name, value)| {
             remove_new_fields(value);
-            !matches!(name.as_str(), Some("dead_letters" | "dead_letters_omitted"))
+            !matches!(
+                name.as_str(),
+                Some(
+                    "dead_letters"
+                        | "dead_letters_omitted"
+                        | "pending_replies"
+                        | "pending_replies_omitted"
+                )
+            )
         }),
         _ => {}
     }

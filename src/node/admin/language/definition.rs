@@ -68,7 +68,11 @@ pub(crate) fn listing<'a>(commands: impl IntoIterator<Item = &'a clap::Command>)
             continue;
         }
         let usage = usage(command);
-        let usage = usage.split(" [--").flat_map(|part| part.split(" --")).next().unwrap_or_default();
+        let usage = usage
+            .split(" [--")
+            .flat_map(|part| part.split(" --"))
+            .next()
+            .unwrap_or_default();
         let about = command.get_about().cloned().unwrap_or_default();
         lines.push(format!("  {usage:<USAGE_WIDTH$}  {about}"));
     }

@@ -6,7 +6,7 @@ use super::columns::{self, DEAD_LETTERS, JOBS, SENDS};
 use super::format::{json, omitted};
 use super::table::{Column, joined, section, table};
 use super::units::{age, bytes, millis, relative, time_of};
-use crate::inspect::{ActorResidency, ActorTable, ActorTimer};
+use crate::inspect::{ActorPendingReply, ActorResidency, ActorTable, ActorTimer};
 use crate::node::admin::commands::reply::{LatestEvent, WholeActor};
 use crate::node::admin::words::quoted;
 
@@ -27,6 +27,11 @@ const TIMERS: &[Column<ActorTimer>] = &[
     ("EVERY", |timer| {
         timer.every_ms.map(millis).unwrap_or_default()
     }),
+];
+
+const PENDING_REPLIES: &[Column<ActorPendingReply>] = &[
+    ("METHOD", |reply| reply.method.clone().unwrap_or_default()),
+    ("DEADLINE", |reply| relative(reply.deadline_ms)),
 ];
 
 const EVENTS: &[Column<LatestEvent>] = &[
@@ -72,6 +77,11 @@ pub(super) fn text(whole: &WholeActor) -> Vec<String> {
     lines.extend(section("jobs", table(&actor.jobs, &JOBS[1..])));
     lines.extend(section("sends", table(&actor.sends, &SENDS[1..])));
     lines.extend(omitted(actor.sends_omitted));
+    lines.extend(section(
+        "pending replies",
+        table(&actor.pending_replies, PENDING_REPLIES),
+    ));
+    lines.extend(omitted(actor.pending_replies_omitted));
     lines.extend(section(
         "dead letters",
         table(&actor.dead_letters, DEAD_LETTERS),

@@ -27,6 +27,7 @@ pub(super) fn reason(asked: &[u8]) -> String {
         Some(
             Operation::Delete
             | Operation::Timers
+            | Operation::LaterReplies(_)
             | Operation::State
             | Operation::Import { .. }
             | Operation::Maintenance(_)

@@ -11,6 +11,7 @@ use tempfile::tempdir;
 use super::{
     Diary, DiaryCall, assert_only, erase, erase_until, erasing, secret, swap, until_stored,
 };
+use crate::actors::auction::Auction;
 use crate::actors::counter::Step::Panic;
 use crate::actors::counter::{Counter, add, run};
 use crate::actors::exports::command;
@@ -66,6 +67,21 @@ async fn a_reply_stays_for_its_grace_period_and_a_second_erasure_is_refused() ->
     assert_eq!(swap(&text().with_id(1_u64), "live").await?, secret("reply"));
     node.leave().await?;
     assert_fails(erase(&node, "--status").await, "incomplete");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_later_reply_that_no_caller_has_fetched_is_erased() -> Res {
+    let data = tempdir()?;
+    let builder = erasing(solo::config("solo", data.path())).register(Auction::actor());
+    let node = builder.solo().start().await?;
+    let auction = node.actor::<Auction>("lamp");
+    let hurried = auction.winner(3_600_000).timeout(Duration::from_millis(1));
+    hurried.await.expect_err("no reply");
+    auction.close(secret("winner")).await?.expect("no refusal");
+    until_stored(data.path(), &["winner"]).await;
+    erase(&node, "").await?;
+    assert_only(data.path(), &[]);
     Ok(())
 }
 

@@ -2,6 +2,7 @@
 
 mod access;
 mod document;
+mod later_replies;
 mod methods;
 mod presence;
 mod queries;

@@ -27,7 +27,9 @@ struct Exchange {
 
 impl Drop for Exchange {
     fn drop(&mut self) {
-        let _ = self.to.take().map(|to| to.send(self.reply.clone()));
+        if let Some(to) = self.to.take() {
+            let _ = to.send(self.reply.clone());
+        }
     }
 }
 

@@ -275,7 +275,9 @@ fn a_cluster_that_lost_all_stores_has_points_of_its_own_also_after_a_cold_start(
     assert_eq!(points[1]["id"], points[2]["parent"]);
     let id = points[0]["id"].as_str().expect("an id");
     let from = points[0]["cluster"].as_str().expect("an id");
-    bank.output(&format!("backup recover repo --merge --point {id} --from-cluster {from}"));
+    bank.output(&format!(
+        "backup recover repo --merge --point {id} --from-cluster {from}"
+    ));
     assert_eq!(
         ["ann", "bob"].map(|key| bank.call(key, json!("Read"))),
         [5, 1]

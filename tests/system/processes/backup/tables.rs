@@ -117,13 +117,15 @@ fn the_two_releases_continue_the_repository_of_each_other() {
     }
     bank.output("backup verify repo --all");
 
-    // Only the previous release has stored this actor, which does not change when its page is lost.
-    let is_page = |line: &&Value| line["state"]["key"] == "k2";
-    let page = bank.export().values().find(is_page).expect("a page")["key"].clone();
-    bank.output(&format!(
-        "actor delete statekeeper.page {}",
-        page.as_str().expect("a key")
-    ));
+    // This actor loses its pages, and only the previous release stores it afterwards.
+    let export = bank.output("cluster export -");
+    let is_actor = |line: &&str| line.starts_with(r#"{"type":"account","key":"k2""#);
+    let actor = export.lines().find(is_actor).expect("a line");
+    fs::write(sandbox.path("half"), actor).expect("a file");
+    bank.output("actor delete account k2");
+    delivered(&bank);
+    bank.output("cluster import half --allow-incomplete");
+    output(previous_dossiers(), "backup create repo");
     bank.run("backup create repo")
         .assert_stderr(1, "account 'k2' lacks pages");
     output(previous_dossiers(), "backup create repo");

@@ -120,7 +120,7 @@ impl Actor {
         let input = if let Some(retry) = self.backup.deduplicate(&request) {
             self.ran(match retry {
                 Retry::Replied(reply) => Ran::Done { reply, data: None },
-                Retry::Executed | Retry::Failed | Retry::Unknown => Ran::Unknown,
+                Retry::Executed | Retry::Failed | Retry::Abandoned | Retry::Unknown => Ran::Unknown,
             })
         } else if requests::time_of(request.call()).is_some() {
             return Some(self.fire(&request));

@@ -12,6 +12,7 @@ mod exactly_once;
 mod exports;
 pub mod hints;
 mod hung_disks;
+mod later_replies;
 mod lease;
 mod no_loss;
 mod on_disk;
@@ -99,6 +100,7 @@ pub struct Invariants {
     pub watchers: watchers::Watchers,
     pub effects: effects::Effects,
     pub stored_work: stored_work::StoredWork,
+    pub later_replies: later_replies::LaterReplies,
     pub poison: poison::Poison,
     pub outcomes: outcomes::Outcomes,
     pub positions: positions::Positions,

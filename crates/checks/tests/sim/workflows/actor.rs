@@ -169,7 +169,7 @@ impl Actor {
             cx.count("duplicates");
             let reply = match retry {
                 Retry::Replied(reply) => reply,
-                Retry::Executed | Retry::Failed => Failure::Forgotten.outcome(),
+                Retry::Executed | Retry::Failed | Retry::Abandoned => Failure::Forgotten.outcome(),
                 Retry::Unknown => return Turn::Done(Ran::Unknown),
             };
             let data = self.backup.renew_id(request);
@@ -183,6 +183,10 @@ impl Actor {
             Operation::Sends(asked) => Turn::Done(self.answer_courier(request, asked, cx)),
             Operation::Job(asked) => self.answer_task(request, &asked, cx),
             Operation::Order(order) => Turn::Done(self.obey(request, order, cx)),
+            Operation::LaterReplies(query) => {
+                let report = self.backup.report_later(&query, cx.now_ms);
+                Turn::Done(self.reply(request, replied(&report), cx))
+            }
             Operation::History => unreachable!("the owner answers a committed read"),
         }
     }

@@ -209,12 +209,12 @@ impl Cluster {
         self.rng.between(0, ACCOUNTS as u64) as usize
     }
 
-    fn new_request(&mut self) -> Call {
+    pub(super) fn new_request(&mut self) -> Call {
         Call::plain(Message(Kind::Request, self.checker.effects.new_id()))
     }
 
     /// Makes a call through a random node, with or without an id.
-    fn make_call(&mut self, to: usize, call: Call, is_durable: bool) {
+    pub(super) fn make_call(&mut self, to: usize, call: Call, is_durable: bool) {
         let Some(p) = self.rng.pick(&self.serving()) else {
             return;
         };

@@ -14,6 +14,7 @@ use statekeeper_protocol::types::{Epoch, Key};
 
 use super::actor::{Actor, Context, Handler, number_at};
 use super::dead_letters::messages_in;
+use super::later_replies;
 use super::messages::{
     ACCOUNT, ACCOUNTS, Call, Kind, Message, OnFailure, Trouble, Work, account, message_in,
 };
@@ -77,7 +78,7 @@ impl Actor {
             Work::Job => (Kind::Job, 1),
             Work::Poison(kind) => (kind, 1),
             Work::Cancel(kind) => (kind, 0),
-            Work::None | Work::Emit(_) => (Kind::Request, 0),
+            Work::None | Work::Emit(_) | Work::Defer | Work::Give(_) => (Kind::Request, 0),
         };
         // The work that the handler ends by its name.
         let mut cancelled = Vec::new();
@@ -131,6 +132,7 @@ impl Actor {
             };
             change.history = self.edit_history(HistoryEdit::Append(events, retention), cx);
         }
+        change.later_replies = later_replies::change_of(handler.call);
         change.send_change = self.send_change(sends, handler.delivery.as_ref(), cx);
         change.state = state.as_change(cx);
         change

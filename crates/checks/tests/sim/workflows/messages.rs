@@ -6,17 +6,19 @@ use statekeeper_protocol::codec;
 use statekeeper_protocol::engine::Request;
 use statekeeper_protocol::history::{HistoryQuery, HistorySlice};
 use statekeeper_protocol::jobs::JobRequest;
+use statekeeper_protocol::later_replies::LaterQuery;
 use statekeeper_protocol::sends::SendRequest;
 use statekeeper_protocol::shard::requests;
 use statekeeper_protocol::types::{ActorKind, Key, RequestId};
 
 use crate::sim::calls::{decode, encode};
 
-/// The first bytes of a client's call, a job's request and an operator's order. The protocol uses
-/// none of them.
+/// The first bytes of a client's call, a job's request, an operator's order and a query for later
+/// replies. The protocol uses none of them.
 const CALL: u8 = 100;
 const JOB: u8 = 101;
 const ORDER: u8 = 102;
+const LATER_QUERY: u8 = 103;
 
 /// The first byte of a query about a history, and the length of the header of its reply: see
 /// `engine/replication/committed_read.rs`.
@@ -117,6 +119,10 @@ pub enum Work {
     Poison(Kind),
     /// Cancels the timer or the job with the name that many share.
     Cancel(Kind),
+    /// Defers its reply. The ticket is the id of its message.
+    Defer,
+    /// Gives the reply with this ticket. The reply is its own message.
+    Give(u64),
 }
 
 impl Trouble {
@@ -175,6 +181,7 @@ pub enum Operation {
     Sends(SendRequest),
     Job(JobRequest),
     Order(Order),
+    LaterReplies(LaterQuery),
     Timer,
     History,
 }
@@ -186,6 +193,7 @@ impl Operation {
             [CALL, call @ ..] => Self::Call(decode(call)),
             [JOB, asked @ ..] => Self::Job(codec::read(asked).expect("a request of a job")),
             [ORDER, order @ ..] => Self::Order(decode(order)),
+            [LATER_QUERY, query @ ..] => Self::LaterReplies(codec::read(query).expect("a query")),
             [HISTORY_READ, ..] => Self::History,
             other if requests::time_of(other).is_some() => Self::Timer,
             other => Self::Sends(requests::send_request_of(other).expect("a request about sends")),
@@ -229,6 +237,10 @@ pub fn reply_in<T: serde::de::DeserializeOwned>(outcome: &[u8]) -> T {
 
 pub fn job_request(asked: &JobRequest) -> Request {
     requests::plain(tagged(JOB, asked))
+}
+
+pub fn later_request(query: &LaterQuery) -> Request {
+    requests::plain(tagged(LATER_QUERY, query))
 }
 
 pub fn history_request(query: HistoryQuery) -> Request {

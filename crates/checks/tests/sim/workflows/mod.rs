@@ -19,6 +19,7 @@
 //! | `shutdown.rs` | graceful restarts and full shutdowns |
 //! | `budget.rs` | the memory budgets |
 //! | `clients.rs` | callers, and readers of events |
+//! | `later_replies.rs` | callers that wait for later replies |
 //! | `faults.rs` | operations and faults |
 //!
 //! These files imitate the drivers in `src/runtime/`, with two simplifications. No actor is
@@ -32,6 +33,7 @@ mod dead_letters;
 mod faults;
 mod handlers;
 mod jobs;
+mod later_replies;
 pub mod messages;
 mod node;
 mod probation;
@@ -54,6 +56,7 @@ use messages::{ACCOUNTS, Kind, account};
 use node::Asker;
 
 pub use clients::Reader;
+pub use later_replies::LaterCaller;
 pub use node::{CALL_TIMEOUT_MS, Node, NodeEvent};
 pub use shutdown::ShutdownStep;
 
@@ -105,6 +108,22 @@ pub fn run_until_full(seed: u64, planted: Planted, traced: bool) -> Result<Count
     let scenario = match seed % 2 {
         0 => Scenario::Operations,
         _ => Scenario::Faults(&[Crash, Operation]),
+    };
+    run_scenario(cluster, scenario)
+}
+
+/// One run in which some callers wait for later replies.
+pub fn run_with_later_replies(
+    seed: u64,
+    planted: Planted,
+    traced: bool,
+) -> Result<Counts, Failure> {
+    let mut cluster = Cluster::new(seed, planted, traced);
+    cluster.plan.has_later_replies = true;
+    let scenario = match seed % 3 {
+        0 => Scenario::Operations,
+        1 => Scenario::Faults(&[Crash, Eviction, Operation]),
+        _ => Scenario::Faults(&[Crash, PowerLoss, HungDisk, Operation]),
     };
     run_scenario(cluster, scenario)
 }
@@ -171,6 +190,7 @@ impl Run {
         }
         self.restart_beside_hung_disk()?;
         self.heal()?;
+        self.finish_later_replies()?;
         self.finish_work()?;
         self.cluster.tend_dead_letters();
         self.finish_work()?;
@@ -192,6 +212,10 @@ impl Run {
             }
             if cluster.rng.percent(3) {
                 cluster.tend_any_dead_letter();
+            }
+            if cluster.plan.has_later_replies {
+                cluster.add_later_caller();
+                cluster.step_later_callers();
             }
             self.pass(STEP_MS)?;
         }
@@ -253,6 +277,24 @@ impl Run {
             }
             self.cluster.unblock_work();
             self.pass(500)?;
+        }
+        Ok(())
+    }
+
+    /// Each caller of a later reply stops waiting.
+    fn finish_later_replies(&mut self) -> Result<(), String> {
+        let end = self.cluster.now + SETTLE_MAX_MS;
+        while let Some(late) = self
+            .cluster
+            .later_callers
+            .iter()
+            .find(|caller| !caller.is_done())
+        {
+            if self.cluster.now >= end {
+                return Err(format!("L1: {late:?} waits for ever"));
+            }
+            self.cluster.step_later_callers();
+            self.pass(STEP_MS)?;
         }
         Ok(())
     }
@@ -340,6 +382,10 @@ impl Cluster {
         self.checker
             .stored_work
             .verdict(effects.surviving(&ends), failed)?;
+        let may_be_gone = |since| effects.may_have_rolled_back(since);
+        self.checker
+            .later_replies
+            .verdict(effects.surviving(&ends), may_be_gone)?;
         for (at, backup) in backups.iter().enumerate() {
             self.check_index(&account(at), backup)?;
         }

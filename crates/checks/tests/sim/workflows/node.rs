@@ -66,6 +66,7 @@ pub enum Asker {
     Cast,
     Client(ClientCall),
     Reader(usize),
+    LaterCaller(usize),
     Operator,
     Courier(Purpose, DurableSince),
     /// The courier waits for the disks.
@@ -271,10 +272,14 @@ impl Cluster {
     pub(super) fn call(&mut self, p: u64, key: Key, mut request: Request, asker: Asker) {
         request.kind = match Operation::of(&request) {
             Operation::Call(_) | Operation::Order(_) => request.kind,
+            Operation::LaterReplies(_) => RequestKind::Follow,
             Operation::Timer | Operation::Sends(_) | Operation::Job(_) => RequestKind::Stored,
             Operation::History => RequestKind::Cast,
         };
-        let is_inside = !matches!(asker, Asker::Client(_) | Asker::Reader(_) | Asker::Operator);
+        let is_inside = !matches!(
+            asker,
+            Asker::Client(_) | Asker::Reader(_) | Asker::LaterCaller(_) | Asker::Operator
+        );
         let Some(token) = self.register(p, asker, Some(key.clone())) else {
             return;
         };
@@ -373,6 +378,7 @@ impl Cluster {
             Asker::Cast | Asker::Operator => {}
             Asker::Client(call) => self.answer_caller(p, call, outcome),
             Asker::Reader(reader) => self.answer_reader(reader, outcome),
+            Asker::LaterCaller(caller) => self.answer_later_caller(caller, outcome),
             Asker::Courier(purpose, since) => {
                 let read = |it: Blob| SendReply::read(&it).ok_or_else(String::new);
                 let answered = CourierInput::Answered {

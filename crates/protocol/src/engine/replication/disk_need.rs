@@ -11,7 +11,7 @@
 //!
 //! - *A write needs its version on the disks of the owner and of all keepers.* The version has the
 //!   dedup window, so a retry after a power loss finds its reply. The reply to a duplicate counts
-//!   as that of a write, unless its caller has declared it a read.
+//!   as that of a write, unless its caller has declared it a read. So does a later reply.
 //! - *Any other output needs only the value,* which is the snapshot without its dedup window. A
 //!   grant, a passivation and a read with an id make versions of the same value, so they cost no
 //!   fsync. A cold start takes the latest version of any disk, and that has this value or a later
@@ -26,6 +26,7 @@ use crate::defect::Defect;
 use crate::engine::epoch::context::StepContext;
 use crate::engine::queues::pending::{HeldReply, ReplyCause};
 use crate::engine::slots::DiskNeed;
+use crate::later_replies::LATER_QUERY;
 use crate::types::{DurabilityMode, Key};
 
 /// The need of a request in this mode. Its caller has applied the mode of a durable type.
@@ -55,7 +56,13 @@ pub(crate) fn of_request(
 pub(crate) fn of_reply(cx: &StepContext, key: &Key, handled: &HeldReply) -> Option<DiskNeed> {
     let request = handled.pending().request();
     let is_read = handled.cause() == ReplyCause::Read || request.is_read();
-    of_request(cx, key, request.durability(), is_read)
+    let may_have_later_reply = request.call().first() == Some(&LATER_QUERY);
+    of_request(
+        cx,
+        key,
+        request.durability(),
+        is_read && !may_have_later_reply,
+    )
 }
 
 /// The need of a cast, a timer or a handler's call. The default is the mode of the actor's type.

@@ -1,6 +1,6 @@
 //! The backup of a running actor: its serialized state, its timers, its send state, its jobs, its
-//! history, its tables, its dead letters and its dedup window. The shard replicates it to the
-//! keepers, and after a crash nothing else is left of the actor.
+//! history, its tables, its dead letters, its later replies and its dedup window. The shard
+//! replicates it to the keepers, and after a crash nothing else is left of the actor.
 //!
 //! Rule: **Commit** (retries).
 //!
@@ -15,6 +15,8 @@
 //!
 //! This file touches no other state. Its functions take the Unix time as the closure `now_ms`, and
 //! call it only if they need it.
+
+mod later_replies;
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -34,6 +36,7 @@ use crate::defect::{Defect, Planted};
 use crate::engine::Request;
 use crate::history::StoredHistory;
 use crate::jobs::{JobChange, JobTable};
+use crate::later_replies::{LaterChange, LaterTable, ReplyTicket};
 use crate::limit::LimitError;
 use crate::sends::{QueuedSend, SendChange, SendState};
 use crate::shard::requests;
@@ -84,6 +87,9 @@ struct OptionalFields {
     /// Only an actor with a state has tables.
     tables: Vec<StoredTable>,
     dead_letters: DeadLetters,
+    later_replies: LaterTable,
+    /// Those of them that a caller's node has got. They leave with the next version.
+    acknowledged: BTreeSet<ReplyTicket>,
     /// The work that has failed in the latest request: see [`Backup::take_failures`].
     failures: Vec<StoredDeadLetter>,
     /// The dead letters that it has superseded: see [`Backup::take_superseded`].
@@ -111,6 +117,8 @@ pub struct BackupChange {
     pub tables: Option<Box<TablesChange>>,
     /// The next dead letters, if an operator or an import replaces them.
     pub dead_letters: Option<Box<DeadLetters>>,
+    /// The change of the later replies.
+    pub later_replies: Option<Box<LaterChange>>,
     /// If the request delivers a send with an id: that id, and the reply of its handler.
     pub id_of_send: Option<Box<(RequestId, Blob)>>,
 }
@@ -152,6 +160,8 @@ pub enum Retry {
     Executed,
     /// The request failed, and the reason is evicted.
     Failed,
+    /// The request was executed, and its later reply will not come.
+    Abandoned,
     /// The request may have been executed.
     Unknown,
 }
@@ -211,6 +221,7 @@ impl Backup {
             attempts,
             tables,
             dead_letters,
+            later_replies,
             later,
         } = match data {
             [] => Snapshot::default(),
@@ -229,6 +240,8 @@ impl Backup {
             attempts,
             tables,
             dead_letters,
+            later_replies,
+            acknowledged: BTreeSet::new(),
             failures: Vec::new(),
             superseded: Vec::new(),
             later,
@@ -365,6 +378,9 @@ impl Backup {
     ) -> IdVerdict {
         self.dedup.advance_clock(now_ms);
         self.dedup.forget_old_failures(now_ms);
+        if let Some(verdict) = self.screen_later(request, once, fingerprint) {
+            return verdict;
+        }
         match self.deduplicate(request) {
             Some(Retry::Replied(first)) if self.dedup.is_reused(request.ids(), fingerprint) => {
                 IdVerdict::Reused(first)
@@ -472,6 +488,7 @@ impl Backup {
     /// Evicts the replies with these ids, and keeps the ids: see `dedup/erasure.rs`. The outcome of
     /// the current request makes a version.
     pub fn evict_replies(&mut self, ids: &[RequestId]) {
+        self.end_later(|reply| reply.is_given && ids.contains(&reply.main_id()));
         self.dedup.evict_replies(ids, self.planted);
         self.needs_version |= !self.planted.has(Defect::ErasureWithoutVersion);
     }
@@ -479,6 +496,7 @@ impl Backup {
     /// Forgets the ids of clients, for a restore. The outcome of the current request makes a
     /// version.
     pub fn forget_client_ids(&mut self) {
+        self.end_later(|_| true);
         self.dedup.forget_client_ids();
         self.needs_version = true;
     }
@@ -690,6 +708,7 @@ impl Backup {
             DedupResult::Replied(reply) => Some(Retry::Replied(reply.into())),
             DedupResult::Forgotten => Some(match self.dedup.has_failed(ids) {
                 Some(true) => Retry::Failed,
+                Some(false) if self.was_abandoned(ids) => Retry::Abandoned,
                 Some(false) => Retry::Executed,
                 None => Retry::Unknown,
             }),
@@ -785,8 +804,10 @@ impl Backup {
             history,
             tables,
             dead_letters: _,
+            later_replies,
             id_of_send,
         } = changes;
+        let later_replies = self.prepare_later(request, later_replies, &now_ms)?;
         let mut schedule = None;
         if self.fired.is_some() || !timers.is_empty() {
             // If our clock is behind the home's, the home would otherwise fire the next round at
@@ -814,6 +835,7 @@ impl Backup {
             || jobs.is_some()
             || history.is_some()
             || tables.is_some()
+            || later_replies.is_some()
             || dead_letters.is_some();
         let is_read = matches!(change, StateChange::None) && !request.once && !is_changed;
         let is_changed = is_changed || self.needs_version;
@@ -843,6 +865,8 @@ impl Backup {
         let of_sends = self.send_state().map_or(0, SendState::weight) + send_change.growth();
         let of_rest = jobs.as_ref().unwrap_or(self.jobs()).weight()
             + self.attempts().weight()
+            + self.later_replies().weight()
+            + later_replies.as_ref().map_or(0, |change| change.growth())
             + self.later().len();
         let of_dead_letters = remaining.weight()
             + failures.iter().map(StoredDeadLetter::weight).sum::<usize>()
@@ -870,6 +894,9 @@ impl Backup {
         blob::check_length(len + of_dead_letters, BACKUP_BYTES_MAX)?;
         if is_remembered {
             self.remember(request.ids(), reply);
+        }
+        if makes_version {
+            self.commit_later(later_replies, state.is_none(), &now_ms);
         }
         if let Some((id, reply)) = id_of_send.as_deref() {
             let ids = Ids {
@@ -989,6 +1016,7 @@ impl Backup {
             attempts: &self.attempts().0,
             tables: self.tables(),
             dead_letters: &self.dead_letters().0,
+            later_replies: &self.later_replies().0,
             later: self.later(),
         }
         .encode()
