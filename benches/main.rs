@@ -15,6 +15,7 @@ mod http;
 mod jobs;
 mod large;
 mod leave;
+mod live;
 mod memory;
 mod offload;
 mod overload;
@@ -56,6 +57,7 @@ const BENCHMARKS: &[Benchmark] = &[
     ("large", large::run, "calls to an actor with a large state"),
     ("http", http::run, "the overhead of metrics and the dashboard"),
     ("typed", typed::run, "a typed route, beside the same call through the HTTP API"),
+    ("live", live::run, "how fast a change reaches 1,000 pages of different users"),
     ("traces", traces::run, "the overhead of tracing spans"),
     ("sends", sends::run, "transfers between actors with reliable sends, beside plain writes"),
     ("jobs", jobs::run, "calls beside 10,000 jobs, through a kill and a rolling restart"),

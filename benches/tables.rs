@@ -14,6 +14,16 @@
 //! ```text
 //!   cargo bench -- tables [--megabytes N,N] [--pairs N]
 //! ```
+//!
+//! On two cores, with 16 callers and rows of 100 bytes, an update costs this much. The first use
+//! after `kill -9` includes the failover, and builds no index.
+//!
+//! | rows | CPU | in small writes | written to disks | each copy, against the rows | first use |
+//! | --- | --- | --- | --- | --- | --- |
+//! | 1 MB | 49 µs | 3.6 | 1,120 B | 2.4 | 0.05 s |
+//! | 4 MB | 57 µs | 3.8 | 1,150 B | 2.1 | 0.13 s |
+//! | 16 MB | 67 µs | 3.8 | 1,490 B | 2.1 | 0.52 s |
+//! | 60 MB | 66 µs | 4.2 | 1,870 B | 2.1 | 1.9 s |
 
 use std::time::{Duration, Instant};
 

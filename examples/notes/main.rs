@@ -3,6 +3,13 @@
 //!
 //! `cargo run --example notes -F mimalloc -- --cluster 3`, and open `http://localhost:21580`.
 //!
+//! After a change of the API, write the page's client anew:
+//!
+//! ```sh
+//! cargo run --example notes -F mimalloc -- --print-typescript > api.ts
+//! deno transpile api.ts -o examples/notes/api.js
+//! ```
+//!
 //! The example limits neither the attempts to sign in nor the number of accounts.
 //!
 //! The notes are rows of a table. To give the user `ann` 100,000 of them, type this into the shell:
@@ -35,13 +42,11 @@ fn api() -> TypedApi {
 }
 
 fn routes(node: Node, actors: Service) -> Router {
-    let script = (
-        [("content-type", "text/javascript")],
-        include_str!("page.js"),
-    );
+    let script = |source: &'static str| get(([("content-type", "text/javascript")], source));
     Router::new()
         .route("/", get(Html(include_str!("page.html"))))
-        .route("/page.js", get(script))
+        .route("/page.js", script(include_str!("page.js")))
+        .route("/api.js", script(include_str!("api.js")))
         .route("/me", get(login::me))
         .route("/sign-in", post(login::sign_in))
         .route("/sign-out", post(login::sign_out))

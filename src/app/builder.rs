@@ -35,8 +35,8 @@ pub struct App {
     pub(crate) http: Vec<Configure<Http>>,
     pub(crate) erlang: Vec<Configure<Erlang>>,
     pub(crate) routes: Option<FromNode<RequestHandler>>,
-    /// The document of the typed API, for `--print-openapi`.
-    pub(crate) openapi: Option<String>,
+    /// The output of `--print-openapi` or `--print-typescript`.
+    pub(crate) printed_api: Option<String>,
     pub(crate) tasks: Vec<FromNode<BoxFuture<'static, ()>>>,
     pub(crate) demo: Option<Demo>,
 }
@@ -69,7 +69,7 @@ impl App {
             http: Vec::new(),
             erlang: Vec::new(),
             routes: None,
-            openapi: None,
+            printed_api: None,
             tasks: Vec::new(),
             demo: None,
         }
@@ -129,7 +129,7 @@ impl App {
     /// Like [`routes`](Self::routes), for routes that nest a [typed
     /// API](crate::guide::typed_api). `routes` gets its service. The flags `--durable`,
     /// `--http-rate`, `--http-requests`, `--http-streams` and `--http-refuse-reused-keys` apply to
-    /// it, and `--print-openapi` prints its document.
+    /// it. `--print-openapi` prints its document, and `--print-typescript` its client.
     #[cfg_attr(not(feature = "openapi"), allow(unused_mut))]
     pub fn routes_with_api<S: HttpService>(
         mut self,
@@ -140,7 +140,9 @@ impl App {
         let api = api.with_flags(is_durable, http.limits(), http.refuses_reused_keys);
         #[cfg(feature = "openapi")]
         if self.options.print_openapi {
-            self.openapi = Some(format!("{:#}", api.openapi()));
+            self.printed_api = Some(format!("{:#}", api.openapi()));
+        } else if self.options.print_typescript {
+            self.printed_api = Some(api.typescript());
         }
         self.routes(|node| routes(node.clone(), api.service(&node)))
     }

@@ -62,9 +62,9 @@ type Setup<'a> = Box<dyn FnOnce(ArgMatches) -> LocalBoxFuture<'a, Result<App, Bo
 /// ```
 ///
 /// `setup` runs in the runtime, after the log has started and before the node starts, so it can
-/// connect to a database. It also runs for `replay`, `help COMMAND` and `--print-openapi`, so give
-/// those your required flags too. It does not run for `cluster status`, `--remsh` and the other
-/// tools, which need no flags of yours.
+/// connect to a database. It also runs for `replay`, `help COMMAND`, `--print-openapi` and
+/// `--print-typescript`, so give those your required flags too. It does not run for
+/// `cluster status`, `--remsh` and the other tools, which need no flags of yours.
 ///
 /// The process re-executes itself once, to
 /// [configure its allocator](crate::guide::memory#the-allocator).
@@ -184,7 +184,9 @@ async fn dispatch(
             return Ok(status::run(node.as_deref(), *is_json, options).await);
         }
         (Some(Task::Replay { file }), _) => return Ok(subcommands::replay(file, app.await?).await),
-        (None, None) if options.print_openapi => return Ok(subcommands::openapi(app.await?)),
+        (None, None) if options.print_openapi || options.print_typescript => {
+            return Ok(subcommands::print_api(app.await?));
+        }
         (None, Some(name)) => remote::attach(name, options, log).await?,
         (None, None) => lifecycle::run(app.await?, line, log, has_shell).await?,
     };

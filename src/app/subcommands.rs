@@ -1,5 +1,5 @@
-//! The tools that need no node: `help`, `completions`, `replay`, `--print-openapi` and
-//! `--export-stores`.
+//! The tools that need no node: `help`, `completions`, `replay`, `--print-openapi`,
+//! `--print-typescript` and `--export-stores`.
 
 use std::io::{self, Write};
 use std::panic::AssertUnwindSafe;
@@ -61,12 +61,12 @@ pub(crate) fn completions(shell: Shell, line: &CommandLine) -> ExitCode {
     exit_code(io::stdout().write_all(&script).or_else(unless_closed))
 }
 
-/// Prints the OpenAPI document of the typed API.
-pub(crate) fn openapi(app: App) -> ExitCode {
-    match app.openapi {
+/// Prints the OpenAPI document or the TypeScript client of the typed API.
+pub(crate) fn print_api(app: App) -> ExitCode {
+    match app.printed_api {
         Some(document) => exit_code(print_result(&[document])),
         None => failed(
-            "this program has no OpenAPI document; enable the feature `openapi`, and pass a `TypedApi` to `App::routes_with_api`",
+            "this program has no schemas to print; enable the feature `openapi`, and pass a `TypedApi` to `App::routes_with_api`",
         ),
     }
 }

@@ -41,6 +41,10 @@ thread_local! {
 
 /// Runs a request until it ends, or else until it begins to wait for a later reply. From then on it
 /// must not hold up other requests, since one of them may give that reply.
+#[cfg_attr(
+    not(any(feature = "http", feature = "erlang")),
+    allow(dead_code, reason = "only the endpoints use it")
+)]
 pub(crate) fn until_deferred<F: Future + ?Sized>(
     mut request: Pin<&mut F>,
 ) -> impl Future<Output = Option<F::Output>> {

@@ -51,6 +51,7 @@ pub(crate) use outcome::json_in;
 pub(crate) use outcome::{
     answered, deferral_in, deferred, failed, failure, is_refusal, is_unit, name_of_refusal,
     read_history_slice, read_outcome, read_send_reply, refused, reused, with_json,
+    with_shared_mark, without_shared_mark,
 };
 #[cfg(test)]
 pub(crate) use payload::sample_request;

@@ -15,7 +15,7 @@ pub(crate) const READ_ONLY_REFUSAL: &str = "a request that may only read has tri
 
 bitflags::bitflags! {
     /// The options of a call. Their bits cross the network.
-    #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
     pub struct CallMode: u8 {
         /// The call may change no actor.
         const READ_ONLY = 1;
@@ -28,6 +28,9 @@ bitflags::bitflags! {
         const JSON_REPLY = 8;
         /// The client's API ignores unknown arguments. Release 0.2.19 does not know this bit.
         const LENIENT = 16;
+        /// The reply gets a mark if the handler has not asked for its caller, so that other callers
+        /// may have it too. Release 0.2.19 does not know this bit.
+        const MARKS_SHARED = 32;
     }
 }
 

@@ -20,6 +20,8 @@ const REUSED: u8 = 2;
 /// The handler has deferred its reply. The ticket and the deadline follow. This is even, since a
 /// dedup window takes an odd first byte for a failure.
 const DEFERRED: u8 = 4;
+/// An outcome follows whose handler has not asked for its caller. Only followers get this.
+const SHARED: u8 = 6;
 
 /// The prefix of a refusal: the answer follows. These bytes encode the failure `Failed("refused")`.
 /// So an actor that has forgotten the answer still reports that the call was not carried out.
@@ -117,6 +119,16 @@ pub(crate) fn deferral_in(outcome: &[u8]) -> Option<(ReplyTicket, u64)> {
     codec::read(outcome.strip_prefix(&[DEFERRED])?).ok()
 }
 
+/// Marks an outcome as the same for all callers.
+pub(crate) fn with_shared_mark(outcome: &[u8]) -> Blob {
+    [&[SHARED], outcome].concat().into()
+}
+
+/// The outcome after that mark. None if it has no mark.
+pub(crate) fn without_shared_mark(marked: &Blob) -> Option<Blob> {
+    Some(marked.slice(marked.strip_prefix(&[SHARED])?))
+}
+
 /// The failure in an outcome, if it is one.
 pub(crate) fn failure(outcome: &[u8]) -> Option<CallError> {
     let stored = if is_refusal(outcome) {
@@ -132,6 +144,7 @@ pub(crate) fn read_outcome(outcome: &[u8]) -> Result<&[u8], CallError> {
     match outcome.split_first() {
         Some((&ANSWERED, answer)) => Ok(answer),
         Some(_) if is_refusal(outcome) => Ok(&outcome[REFUSED.len()..]),
+        Some((&SHARED, outcome)) if !outcome.starts_with(&[SHARED]) => read_outcome(outcome),
         Some((&REUSED, first)) => Err(CallError::IdReused {
             was_applied: !first.starts_with(&[FAILED]),
         }),

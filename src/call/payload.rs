@@ -554,7 +554,7 @@ mod tests {
             encoding::append(&7, to)
         })
         .expect("it is written");
-        assert_eq!(request.call(), b"\x14\x1f\x13\x01\0\0\0a\x07");
+        assert_eq!(request.call(), b"\x14\x3f\x13\x01\0\0\0a\x07");
     }
 
     #[test]

@@ -22,6 +22,7 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::oneshot;
 
+use super::mode::CallMode;
 use super::version::Version;
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
@@ -40,7 +41,10 @@ const TIMEOUT_PAUSE: Duration = Duration::from_millis(200);
 /// The reads of an actor that are equal in this are shared.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(crate) struct ReadId {
+    /// The whole request, or only the call if all callers share it.
     pub(crate) payload: Blob,
+    /// The mode of a call that all callers share. It is empty beside a whole request.
+    pub(crate) mode: CallMode,
     pub(crate) caller: Option<Arc<str>>,
     pub(crate) timeout: Option<Duration>,
     pub(crate) durability: DurabilityMode,

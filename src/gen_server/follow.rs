@@ -1,5 +1,6 @@
 //! The API with which a client subscribes to an actor's changes.
 
+use std::mem;
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -9,8 +10,9 @@ use futures_util::{FutureExt, StreamExt};
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
+use crate::call::mode::CallMode;
 use crate::call::shared_reads::ReadId;
-use crate::call::{self, Version};
+use crate::call::{self, Operation, Version};
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::{Request, RequestKind};
@@ -27,6 +29,13 @@ const LOOPS_MAX: u32 = 10;
 
 /// Builds the request of a follower for a call chain.
 type RequestBuilder = Box<dyn FnMut(&RawHandle, &[u64]) -> Result<Request, CallError> + Send>;
+
+/// Whose equal reads a follower joins.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ReadScope {
+    Caller,
+    AllCallers,
+}
 
 impl<G: GenServer> Server<G> {
     /// A stream of answers to a call: one now, and a new one after each change of the actor,
@@ -51,7 +60,8 @@ impl<G: GenServer> Server<G> {
     /// nothing piles up. Two answers in a row can be equal. The call must change neither state nor
     /// timers, or it follows its own changes forever. It has no id.
     ///
-    /// The streams of a node share equal calls: those with the same arguments, caller and timeout.
+    /// The streams of a node share equal calls: those with the same arguments and timeout. Callers
+    /// share one only if its handler does not ask for the [caller](crate::Context::caller).
     /// Different calls take turns, so that they do not fill the mailbox. The wait for a turn has no
     /// timeout. The first answer is from a call that began after the first poll. A handler that
     /// follows makes its own calls.
@@ -72,7 +82,7 @@ impl<G: GenServer> Server<G> {
     ) -> BoxStream<'static, Result<T, CallError>> {
         self.raw.follow_with(
             Box::new(move |actor, waiting| actor.encode(None, waiting, &ask(ReplyTo::NOBODY))),
-            |reply| decode_reply(&reply),
+            |_, reply| decode_reply(&reply),
         )
     }
 
@@ -115,20 +125,35 @@ impl<G: GenServer> Server<G> {
         needed: Option<Version>,
     ) -> Result<Option<G::State>, CallError> {
         let request = (self.raw.key()?, call::state());
-        let reply = self.raw.for_reads().shared_read(request, needed).await?;
+        let actor = self.raw.for_reads();
+        let reply = actor
+            .shared_read(request, needed, ReadScope::Caller)
+            .await?;
         self.decode_state(decode_reply(&reply)?).await
     }
 }
 
 impl RawHandle {
-    /// Like [`follow`](Server::follow), with the call and the replies serialized.
+    /// A version that includes all changes until now. `node` is this node.
+    #[cfg(feature = "http")]
+    pub(crate) async fn version_now(
+        &self,
+        node: &crate::protocol::types::NodeName,
+    ) -> Result<Version, CallError> {
+        let request = crate::protocol::shard::requests::watch(node);
+        let asked = self.transport.ask(self.key()?, request, None)?;
+        decode_reply(&asked.outcome().await?)
+    }
+
+    /// Like [`follow`](Server::follow), with the call and the replies serialized. Each reply
+    /// includes the version beside it.
     pub(crate) fn follow_encoded(
         &self,
         call: Vec<u8>,
-    ) -> BoxStream<'static, Result<Blob, CallError>> {
+    ) -> BoxStream<'static, Result<(Version, Blob), CallError>> {
         self.follow_with(
             Box::new(move |actor, waiting| actor.request_of(None, waiting, &call)),
-            Ok,
+            |version, reply| Ok((version, reply)),
         )
     }
 
@@ -136,7 +161,7 @@ impl RawHandle {
     fn follow_with<T: Send + 'static>(
         &self,
         ask: RequestBuilder,
-        decode: fn(Blob) -> Result<T, CallError>,
+        decode: fn(Version, Blob) -> Result<T, CallError>,
     ) -> BoxStream<'static, Result<T, CallError>> {
         let versions = match self.key().and_then(|key| self.transport.versions(key)) {
             Ok(versions) => versions,
@@ -146,24 +171,27 @@ impl RawHandle {
         // The stream does its own retries.
         let mut actor = self.for_reads();
         actor.retries = None;
-        let begin = (actor, ask, versions, Version::default());
+        let begin = (actor, ask, versions, Version::default(), ReadScope::Caller);
         let answers = stream::try_unfold(
             begin,
-            move |(actor, mut ask, mut versions, before)| async move {
+            move |(mut actor, mut ask, mut versions, before, mut scope)| async move {
                 let Ok(seen) = later(&mut versions, before).await else {
                     return Ok(None);
                 };
                 let needed = (before != Version::default()).then_some(seen);
+                let may_share =
+                    actor.caller.is_some() && actor.transport.conditions().shares_reads();
+                actor.mode.set(CallMode::MARKS_SHARED, may_share);
                 let answer = match select(
                     pin!(closed(&mut versions)),
-                    pin!(actor.read(&mut ask, needed)),
+                    pin!(actor.read(&mut ask, needed, &mut scope)),
                 )
                 .await
                 {
                     Either::Left(_) => return Ok(None),
-                    Either::Right((answer, _)) => decode(answer?)?,
+                    Either::Right((answer, _)) => decode(seen, answer?)?,
                 };
-                Ok(Some((answer, (actor, ask, versions, seen))))
+                Ok(Some((answer, (actor, ask, versions, seen, scope))))
             },
         );
         answers.boxed()
@@ -175,14 +203,26 @@ impl RawHandle {
         &self,
         (key, mut request): (KeyRef<'_>, Request),
         needed: Option<Version>,
+        scope: ReadScope,
     ) -> Result<Blob, CallError> {
         // In the queue, the read of a handler would hide its deadlock.
         if call::of_handler(&request).is_some() {
             return self.encoded_reply(Ok((key, request))).await;
         }
+        let (payload, mode, caller) = match (scope, Operation::read(request.call())) {
+            (ReadScope::AllCallers, Some(Operation::Call { call, mode, .. })) => {
+                (request.payload.slice(call), mode, None)
+            }
+            _ => (
+                request.payload.clone(),
+                CallMode::empty(),
+                self.caller.clone(),
+            ),
+        };
         let id = ReadId {
-            payload: request.payload.clone(),
-            caller: self.caller.clone(),
+            payload,
+            mode,
+            caller,
             timeout: self.call_timeout,
             durability: self.durability,
         };
@@ -204,15 +244,28 @@ impl RawHandle {
     }
 
     /// Makes the read of a follower, and retries it with backoff after each temporary error.
+    ///
+    /// A read for all callers runs in the name of one. So its outcome counts only with the mark
+    /// that its handler has not asked for that name. Only after such an outcome is the follower's
+    /// next read one for all callers.
     async fn read(
         &self,
         ask: &mut RequestBuilder,
         needed: Option<Version>,
+        scope: &mut ReadScope,
     ) -> Result<Blob, CallError> {
         let (mut pauses, mut loops) = (0_u32, 0);
         loop {
             let request = self.prepare(|_, waiting| ask(self, waiting))?;
-            match self.shared_read(request, needed).await {
+            let outcome = self.shared_read(request, needed, *scope).await;
+            if let Some(reply) = outcome.as_ref().ok().and_then(call::without_shared_mark) {
+                *scope = ReadScope::AllCallers;
+                return Ok(reply);
+            }
+            if mem::replace(scope, ReadScope::Caller) == ReadScope::AllCallers {
+                continue;
+            }
+            match outcome {
                 Err(CallError::Loop) if loops == LOOPS_MAX => return Err(CallError::Loop),
                 Err(CallError::Loop) => loops += 1,
                 Err(error) if error.is_temporary() => {}

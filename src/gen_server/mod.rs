@@ -577,7 +577,9 @@ pub struct Context<G> {
     key: Key,
     version: Version,
     time: HandlerTime,
-    pub(crate) caller: Option<Box<str>>,
+    caller: Option<Box<str>>,
+    /// Whether the handler has asked for its caller.
+    is_caller_read: AtomicBool,
     /// The mode of the handler's own calls.
     pub(crate) mode: CallMode,
     /// None once the handler has ended.
@@ -618,6 +620,7 @@ impl<G: GenServer> Context<G> {
             version,
             time,
             caller: None,
+            is_caller_read: AtomicBool::new(false),
             mode: CallMode::empty(),
             transport: Some(transport),
             waiting,
@@ -647,9 +650,22 @@ impl<G: GenServer> Context<G> {
     ///
     /// Other calls have none, and neither have timers and the calls of a job to its actor.
     /// It does not pass on to the calls that this handler makes.
+    ///
+    /// A followed read runs once for all users, unless it asks for this.
     #[doc(alias = "user", alias = "principal")]
     pub fn caller(&self) -> Option<&str> {
+        self.is_caller_read.store(true, Relaxed);
         self.caller.as_deref()
+    }
+
+    #[inline]
+    pub(crate) fn set_caller(&mut self, caller: Option<&str>) {
+        self.caller = caller.map(Into::into);
+    }
+
+    /// Whether the reply may depend on the caller.
+    pub(crate) fn is_caller_read(&self) -> bool {
+        self.is_caller_read.load(Relaxed)
     }
 
     /// The version that the state will have after this call, if the call changes it. Use it as a

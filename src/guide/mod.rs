@@ -36,6 +36,7 @@ pages! {
     build/examples,
     build/testing,
     integrate/typed_api,
+    integrate/browser_client,
     integrate/routes,
     integrate/http,
     integrate/erlang,

@@ -25,9 +25,10 @@ use super::body::BodyReader;
 use super::events::{self, EventView};
 use super::exposed::{Address, Exposed, ExposedTypes, StateRead};
 use super::idempotency::id_of;
-use super::live::{self, LiveValue};
+use super::live;
 use super::problem::{Problem, answer, json_response};
 use super::shares::{ApiLimits, ShareHolder, SharePermit, SharedLimit};
+use super::sse::{self, LiveValue, SseFrame, SseFrames};
 use crate::untyped::json;
 
 /// With this in place of the key in a path, the query parameter `key` has the key. Clients and
@@ -270,12 +271,12 @@ impl ActorsApi {
         Ok(answer(&KeyPage { keys, next }))
     }
 
-    /// Responds with a stream of the actor's states.
+    /// Opens a stream of the actor's states.
     pub(super) async fn changes(
         self: &Arc<Self>,
         (kind, key): (&str, &str),
         permit: SharePermit,
-    ) -> Result<Response, Problem> {
+    ) -> Result<SseFrames, Problem> {
         // Read once first, so that a bad name or a node that does not serve gets an error status. A
         // stream cannot change its status later.
         let exposed = self.exposed(kind, None)?;
@@ -290,7 +291,8 @@ impl ActorsApi {
             seen: None,
         };
         let states = stream::unfold(follower, async |mut it| Some((it.next().await?, it)));
-        Ok(live::respond(&self.node, None, states.boxed(), permit))
+        let frames = live::changes_in(states.map(SseFrame::Value).boxed());
+        Ok(sse::while_serving(&self.node, None, frames, permit))
     }
 
     /// The permit for a stream of any kind. An actor has no share, since its streams share a read.
@@ -466,15 +468,16 @@ async fn places(
 }
 
 async fn changes(State(s): ApiState, of: ActorPath) -> Result<Response, Problem> {
-    s.changes((&of.server_type, &of.server_key), s.stream_permit(None)?)
-        .await
+    let frames = s.changes((&of.server_type, &of.server_key), s.stream_permit(None)?);
+    Ok(sse::respond(frames.await?))
 }
 
 async fn follow(State(s): ApiState, of: ActorPath, request: Parts) -> Result<Response, Problem> {
     let permit = s.stream_permit(None)?;
     let exposed = s.exposed(&of.server_type, None)?;
     let events = exposed.events(s.at(&of.server_key, None));
-    events::follow(&s.node, events, EventView::all(), &request, permit).await
+    let frames = events::follow(&s.node, events, EventView::all(), &request, permit);
+    Ok(sse::respond(frames.await?))
 }
 
 async fn history(State(s): ApiState, of: ActorPath, uri: Uri) -> Result<Response, Problem> {
@@ -510,7 +513,12 @@ impl Follower {
                 Ok(state) => {
                     self.seen = Some(version);
                     let name = if state.is_some() { "state" } else { "absent" };
-                    return Some((name, state.unwrap_or_else(|| "null".to_owned())));
+                    let json = state.unwrap_or_else(|| "null".to_owned());
+                    return Some(LiveValue {
+                        name,
+                        json,
+                        version,
+                    });
                 }
                 // The actor may be failing over.
                 Err(error) if error.is_temporary() && self.seen.is_some() => {

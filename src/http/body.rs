@@ -7,6 +7,7 @@ use crate::Node;
 use axum::body::Body;
 use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use axum::http::{HeaderMap, StatusCode};
+use bytes::Bytes;
 use futures_util::StreamExt;
 use http_body::Body as _;
 use rmpv::Value;
@@ -89,14 +90,10 @@ impl BodyReader {
         check_type(headers)?;
         // Check the announced length first, so that a client with `Expect` need not send the body.
         let announced = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
-        check_size(announced)?;
+        check_size(announced, BODY_MAX)?;
         let mut of_text = self.reserve(&self.for_text, COPIES * announced).await?;
         let bytes = timeout(BODY_TIME_MAX, self.bytes_of(body, &mut of_text)).await;
-        let bytes = bytes.map_err(|_| {
-            let detail =
-                format!("the body has not arrived within {BODY_TIME_MAX:?}; send it again");
-            Problem::new(StatusCode::REQUEST_TIMEOUT, "too_slow", detail)
-        })??;
+        let bytes = bytes.map_err(|_| too_slow())??;
         let text = text_of(headers, if bytes.is_empty() { if_empty } else { &bytes })?;
         let value_bytes = VALUE_BYTES * value_count(text.as_bytes());
         let of_values = self.reserve(&self.for_values, value_bytes).await?;
@@ -114,9 +111,7 @@ impl BodyReader {
     ) -> Result<Vec<u8>, Problem> {
         let (mut pieces, mut bytes) = (body.into_data_stream(), Vec::new());
         while let Some(piece) = pieces.next().await {
-            let piece = piece.map_err(|_| Problem::bad("the body is incomplete; send it again"))?;
-            check_size(bytes.len() + piece.len())?;
-            bytes.extend_from_slice(&piece);
+            append(&mut bytes, piece, BODY_MAX)?;
             // A chunked body announces no length.
             if reservation.is_none() && bytes.len() > SMALL_BYTES {
                 *reservation = self.reserve(&self.for_text, COPIES * BODY_MAX).await?;
@@ -143,6 +138,43 @@ impl BodyReader {
             )),
         }
     }
+}
+
+/// Reads the text of a JSON body for a client that is not authorized yet. It reserves no memory,
+/// which such a client could keep from the others.
+pub(super) async fn read_small(
+    headers: &HeaderMap,
+    body: Body,
+    bytes_max: usize,
+) -> Result<String, Problem> {
+    check_type(headers)?;
+    let (mut pieces, mut bytes) = (body.into_data_stream(), Vec::new());
+    let read = async {
+        while let Some(piece) = pieces.next().await {
+            append(&mut bytes, piece, bytes_max)?;
+        }
+        Ok::<_, Problem>(())
+    };
+    timeout(BODY_TIME_MAX, read)
+        .await
+        .map_err(|_| too_slow())??;
+    Ok(text_of(headers, &bytes)?.into_owned())
+}
+
+fn append(
+    bytes: &mut Vec<u8>,
+    piece: Result<Bytes, axum::Error>,
+    bytes_max: usize,
+) -> Result<(), Problem> {
+    let piece = piece.map_err(|_| Problem::bad("the body is incomplete; send it again"))?;
+    check_size(bytes.len() + piece.len(), bytes_max)?;
+    bytes.extend_from_slice(&piece);
+    Ok(())
+}
+
+fn too_slow() -> Problem {
+    let detail = format!("the body has not arrived within {BODY_TIME_MAX:?}; send it again");
+    Problem::new(StatusCode::REQUEST_TIMEOUT, "too_slow", detail)
 }
 
 /// About how many values this JSON has. Even the shortest array or object has space for several.
@@ -172,7 +204,7 @@ fn text_of<'a>(headers: &HeaderMap, bytes: &'a [u8]) -> Result<Cow<'a, str>, Pro
     })
 }
 
-fn parse(text: &str) -> Result<Value, Problem> {
+pub(super) fn parse(text: &str) -> Result<Value, Problem> {
     json::parse(text).map_err(|why| {
         if text.contains('\0') {
             Problem::bad("the body has zero bytes, as UTF-16 has; encode it as UTF-8")
@@ -201,11 +233,11 @@ fn check_type(headers: &HeaderMap) -> Result<(), Problem> {
     ))
 }
 
-fn check_size(bytes: usize) -> Result<(), Problem> {
-    if bytes <= BODY_MAX {
+fn check_size(bytes: usize, bytes_max: usize) -> Result<(), Problem> {
+    if bytes <= bytes_max {
         return Ok(());
     }
-    let detail = format!("the body has more than {BODY_MAX} bytes; send less");
+    let detail = format!("the body has more than {bytes_max} bytes; send less");
     Err(Problem::new(
         StatusCode::PAYLOAD_TOO_LARGE,
         "too_large",

@@ -1,22 +1,22 @@
 //! The history of an actor over HTTP: a page as JSON, and the live stream as server-sent events.
 
-use std::convert::{Infallible, identity};
-use std::time::{Duration, UNIX_EPOCH};
+use std::convert::identity;
+use std::time::UNIX_EPOCH;
 
 use crate::{Event, Events, HistoryError, Node, Position};
 use axum::extract::Query;
 use axum::http::request::Parts;
 use axum::http::{StatusCode, Uri};
-use axum::response::sse::{self, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
+use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
-use futures_util::{Stream, StreamExt};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::boxed::Body;
 use super::problem::{self, Problem, answer};
+use super::sse::{self, SseFrame, SseFrames};
 use crate::untyped::json;
 
 /// The default and the maximum number of events in a page.
@@ -26,9 +26,6 @@ pub(super) const EVENTS_MAX: usize = 1_000;
 /// After so many hidden events in a row, the client gets their position. Otherwise it would resume
 /// before all of them.
 const HIDDEN_MAX: usize = 100;
-
-/// After how long a browser reconnects.
-pub(super) const RECONNECT_DELAY: Duration = Duration::from_millis(500);
 
 /// Unknown parameters are refused, because a misspelt `after` would select other events.
 #[derive(Default, Deserialize)]
@@ -192,8 +189,8 @@ async fn stream_for_route<E: Serialize + DeserializeOwned + Send + 'static>(
     request: &Parts,
 ) -> axum::http::Response<Body> {
     let adapted = view.problem;
-    let response = follow(node, events, view, request, ()).await;
-    let mut response = response.map_err(adapted).into_response();
+    let frames = follow(node, events, view, request, ()).await;
+    let mut response = frames.map(sse::respond).map_err(adapted).into_response();
     if problem::accepts_events(&request.headers) {
         response = problem::for_event_source(response).await;
     }
@@ -225,14 +222,14 @@ pub(super) async fn page<E: Serialize + DeserializeOwned + Send + 'static>(
     }))
 }
 
-/// Responds with a stream, which holds `permit` until it ends.
+/// Opens a stream, which holds `permit` until it ends.
 pub(super) async fn follow<E>(
     node: &Node,
     events: Events<E>,
     view: EventView<E>,
     request: &Parts,
     permit: impl Send + 'static,
-) -> Result<Response, Problem>
+) -> Result<SseFrames, Problem>
 where
     E: Serialize + DeserializeOwned + Send + 'static,
 {
@@ -255,33 +252,13 @@ where
         view,
         last,
     };
-    // A client that reconnects before its first event must resume here too. Firefox ignores the id
-    // of a frame without data.
-    let opening = with_data(with_id(start).event("start").retry(RECONNECT_DELAY), &start);
+    // A client that reconnects before its first event must resume here too.
+    let opening = Some(SseFrame::Start(start));
     let frames = stream::unfold(relay, async |mut relay| Some((relay.next().await?, relay)));
-    Ok(respond(node, opening, frames, permit))
+    Ok(sse::while_serving(node, opening, frames, permit))
 }
 
-/// Responds with `opening`, and then with `frames` until the node stops serving. The stream holds
-/// `permit` until it ends.
-pub(super) fn respond(
-    node: &Node,
-    opening: Option<sse::Event>,
-    frames: impl Stream<Item = sse::Event> + Send + 'static,
-    permit: impl Send + 'static,
-) -> Response {
-    let node = node.clone();
-    let has_stopped = async move {
-        node.wait_for(|view| !view.status.answers()).await;
-        drop(permit);
-    };
-    let frames = stream::iter(opening).chain(frames.take_until(has_stopped));
-    let frames = Sse::new(frames.map(Ok::<_, Infallible>)).keep_alive(KeepAlive::new());
-    // Otherwise nginx would buffer the events.
-    ([("x-accel-buffering", "no")], frames).into_response()
-}
-
-/// Turns a live stream into server-sent events, and resumes it after each gap or unreadable event.
+/// Turns a live stream into frames, and resumes it after each gap or unreadable event.
 struct EventRelay<E> {
     events: Events<E>,
     live: BoxStream<'static, Result<Event<E>, HistoryError>>,
@@ -291,7 +268,7 @@ struct EventRelay<E> {
 }
 
 impl<E: Serialize + DeserializeOwned + Send + 'static> EventRelay<E> {
-    async fn next(&mut self) -> Option<sse::Event> {
+    async fn next(&mut self) -> Option<SseFrame> {
         let mut hidden = 0;
         let next = loop {
             let event = self.live.next().await?;
@@ -300,13 +277,13 @@ impl<E: Serialize + DeserializeOwned + Send + 'static> EventRelay<E> {
             match (event.and_then(|it| self.view.of(it)).transpose(), position) {
                 (Some(next), _) => break next,
                 (None, Some(at)) if hidden == HIDDEN_MAX => {
-                    return with_data(with_id(at).event("skipped"), &at);
+                    return Some(SseFrame::Jump("skipped", at));
                 }
                 (None, _) => {}
             }
         };
         let (name, resume) = match next {
-            Ok(event) => return with_data(with_id(event.id), &event),
+            Ok(event) => return Some(SseFrame::Entry(event.id, json::line(&event).ok()?)),
             Err(HistoryError::Dropped { resume }) => ("dropped", resume),
             Err(HistoryError::Unreadable { position, .. }) => ("unreadable", position),
             Err(HistoryError::Diverged) => {
@@ -314,11 +291,12 @@ impl<E: Serialize + DeserializeOwned + Send + 'static> EventRelay<E> {
             }
             Err(error) => {
                 self.live = stream::empty().boxed();
-                return Some((self.view.problem)(error.into()).to_event());
+                let problem = (self.view.problem)(error.into());
+                return Some(SseFrame::Problem(problem.to_json()));
             }
         };
         self.live = self.events.stream(resume);
-        with_data(with_id(resume).event(name), &resume)
+        Some(SseFrame::Jump(name, resume))
     }
 }
 
@@ -329,14 +307,6 @@ where
 {
     let page = events.positions().last(last.unwrap_or(0)).await?;
     Ok(last.map_or(Position::START, |_| page.start))
-}
-
-fn with_id(position: Position) -> sse::Event {
-    sse::Event::default().id(position.to_string())
-}
-
-fn with_data(frame: sse::Event, data: &impl Serialize) -> Option<sse::Event> {
-    Some(frame.data(json::line(data).ok()?))
 }
 
 fn checked(name: &str, count: usize) -> Result<usize, Problem> {

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-use crate::untyped::{self, CallMode, EncodedReply, IdComparison, Privilege, UntypedCall};
+use crate::untyped::{
+    self, CallMode, EncodedReply, FollowedReplies, IdComparison, Privilege, UntypedCall,
+};
 use crate::{CallError, CallId, Events, GenServer, Names, Node, Server, Version, Whereis};
 use axum::http::StatusCode;
 use futures_util::future::BoxFuture;
-use futures_util::stream::BoxStream;
 use futures_util::{FutureExt, TryFutureExt};
 use rmpv::Value;
 
@@ -17,7 +18,6 @@ use super::problem::Problem;
 use crate::untyped::json;
 
 type ApiFuture<'a, T> = BoxFuture<'a, Result<T, Problem>>;
-type ReplyStream = BoxStream<'static, Result<EncodedReply, CallError>>;
 
 /// The actor that a request addresses, the request id, and the name of the caller.
 #[derive(Clone, Copy)]
@@ -71,7 +71,7 @@ pub(super) trait Exposed: Send + Sync {
         by: Privilege,
     ) -> Result<ApiFuture<'static, EncodedReply>, Problem>;
     fn cast(&self, at: Address<'_>, call: Value) -> Result<(), Problem>;
-    fn follow(&self, at: Address<'_>, call: UntypedCall) -> Result<ReplyStream, Problem>;
+    fn follow(&self, at: Address<'_>, call: UntypedCall) -> Result<FollowedReplies, Problem>;
     fn delete<'a>(&'a self, at: Address<'a>) -> ApiFuture<'a, bool>;
     fn whereis<'a>(&'a self, at: Address<'a>) -> ApiFuture<'a, Option<Whereis>>;
     /// Waits for a later version than `since`, and returns it.
@@ -80,6 +80,8 @@ pub(super) trait Exposed: Send + Sync {
         at: Address<'a>,
         since: Version,
     ) -> BoxFuture<'a, Result<Version, CallError>>;
+    /// A version that includes all changes until now.
+    fn version<'a>(&'a self, at: Address<'a>) -> BoxFuture<'a, Result<Version, CallError>>;
     /// The events as they are stored, of any schema version.
     fn events(&self, at: Address<'_>) -> Events<Value>;
     fn names(&self, node: &Node, prefix: &str) -> Names;
@@ -216,7 +218,7 @@ impl<G: GenServer> Exposed for ExposedType<G> {
         )?)
     }
 
-    fn follow(&self, at: Address<'_>, call: UntypedCall) -> Result<ReplyStream, Problem> {
+    fn follow(&self, at: Address<'_>, call: UntypedCall) -> Result<FollowedReplies, Problem> {
         Ok(untyped::follow(self.actor(at), call)?)
     }
 
@@ -243,6 +245,10 @@ impl<G: GenServer> Exposed for ExposedType<G> {
         mut since: Version,
     ) -> BoxFuture<'a, Result<Version, CallError>> {
         Box::pin(async move { self.actor(at).changed(&mut since).await.map(|()| since) })
+    }
+
+    fn version<'a>(&'a self, at: Address<'a>) -> BoxFuture<'a, Result<Version, CallError>> {
+        Box::pin(async move { self.actor(at).raw.version_now(at.node.name()).await })
     }
 
     fn events(&self, at: Address<'_>) -> Events<Value> {

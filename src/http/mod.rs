@@ -61,6 +61,7 @@ pub(crate) mod problem;
 pub(crate) mod retry_after;
 mod service;
 mod shares;
+mod sse;
 mod token;
 mod typed;
 

@@ -11,7 +11,7 @@ use axum::http::header::{
     ACCEPT, ALLOW, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE,
 };
 use axum::http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
-use axum::response::{IntoResponse, Response, sse};
+use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 
@@ -22,7 +22,7 @@ use crate::untyped::json;
 /// The length limit of a detail, in characters. A detail may echo the client's input.
 const DETAIL_MAX: usize = 2_000;
 
-const EVENT_STREAM: &str = "text/event-stream";
+pub(super) const EVENT_STREAM: &str = "text/event-stream";
 
 /// Why a request failed.
 #[derive(Debug)]
@@ -274,11 +274,6 @@ pub(super) struct Details<'a> {
 }
 
 impl Problem {
-    /// The last event of a stream that this problem ends.
-    pub(super) fn to_event(&self) -> sse::Event {
-        sse::Event::default().event("problem").data(self.to_json())
-    }
-
     /// The details, as one line of JSON.
     pub(super) fn to_json(&self) -> String {
         let details = Details {
@@ -361,6 +356,13 @@ pub(crate) fn is_event_stream(headers: &HeaderMap) -> bool {
 pub(super) fn accepts_events(headers: &HeaderMap) -> bool {
     let events = weight_of(headers, EVENT_STREAM);
     events > 0.0 && events >= weight_of(headers, "application/json")
+}
+
+/// Whether `Accept` has this parameter, such as `with=version`. Unlike a header of our own, that
+/// needs no change of an application's CORS layer.
+pub(super) fn accepts_with(headers: &HeaderMap, parameter: &str) -> bool {
+    let line = headers.get(ACCEPT).and_then(|line| line.to_str().ok());
+    line.is_some_and(|line| line.split(';').any(|field| field.trim() == parameter))
 }
 
 /// The weight `q` of a media type in `Accept`. It is 0 if the header does not name that type.

@@ -107,7 +107,7 @@ pub async fn replay<G: GenServer>(server: &G, file: impl AsRef<Path>) -> Result<
         due: file.due,
     };
     let mut cx = Context::new(&key, file.version, moment, calls, CallChain::new());
-    cx.caller = file.caller.map(Into::into);
+    cx.set_caller(file.caller.as_deref());
     cx.is_replay = true;
     let mut state = match file.state {
         Some(state) => crate::gen_server::states::<G>().read_unchecked(&state)?,

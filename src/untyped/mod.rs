@@ -320,14 +320,20 @@ pub fn cast<G: GenServer>(
     actor.raw.cast_encoded(&call).map_err(Unanswered::Call)
 }
 
+/// The replies to a followed read. Each includes the version beside it.
+pub type FollowedReplies = BoxStream<'static, Result<(call::Version, EncodedReply), CallError>>;
+
 /// [Follows](Server::follow) a public read.
 pub fn follow<G: GenServer>(
     mut actor: Server<G>,
     call: UntypedCall,
-) -> Result<BoxStream<'static, Result<EncodedReply, CallError>>, Unanswered> {
+) -> Result<FollowedReplies, Unanswered> {
     actor.raw.key().map_err(Unanswered::Call)?;
     let call = encode(&mut actor, call, Privilege::Client, IdComparison::Tolerant)?;
-    Ok(actor.raw.follow_encoded(call).map_ok(EncodedReply).boxed())
+    let replies = actor.raw.follow_encoded(call);
+    Ok(replies
+        .map_ok(|(version, reply)| (version, EncodedReply(reply)))
+        .boxed())
 }
 
 /// Reads the state together with the node's other followers. It includes the `needed` version, or

@@ -120,8 +120,9 @@ impl Desk {
     }
 
     fn record_task(&mut self, gate: &Arc<Gate>) {
-        self.0
-            .extend(tokio::task::id().to_string().parse::<usize>());
+        // On a slow machine, the handler moves to the compute pool, which has no tasks.
+        let task = tokio::task::try_id().and_then(|id| id.to_string().parse().ok());
+        self.0.push(task.unwrap_or(usize::MAX - self.0.len()));
         gate.arrive();
     }
 }

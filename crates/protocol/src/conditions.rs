@@ -161,6 +161,11 @@ impl ClusterConditions {
         self.has_level(3)
     }
 
+    /// Whether all members can say that a read has not asked for its caller.
+    pub fn shares_reads(&self) -> bool {
+        self.has_level(3)
+    }
+
     /// Whether all members keep later replies, and can wait for one.
     pub fn knows_later_replies(&self) -> bool {
         self.has_level(3)

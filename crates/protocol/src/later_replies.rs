@@ -22,7 +22,7 @@
 //! - *A waiting caller gets a given reply.* It leaves only when a caller's node has acknowledged
 //!   it, at its deadline, or for capacity. A second caller with the same id finds it in the window.
 //! - *An abandoned call never counts as done.* The window takes an id without its reply for a
-//!   success. So it gets a second id with each abandoned one, its [mark](abandonment_mark).
+//!   success. So it gets a second id with each abandoned one, its *mark*.
 //!
 //! No timer ends a reply. It counts as gone from its deadline on, and leaves with the next version.
 //! This file touches no other state. All times are Unix time in milliseconds.

@@ -55,7 +55,7 @@ pub struct Options {
         id = "node-name",
         help_heading = None::<&str>,
         value_name = "NODE_NAME",
-        required_unless_present_any = ["cluster", "remsh", "eval", "export_stores", "print_openapi"],
+        required_unless_present_any = ["cluster", "remsh", "eval", "export_stores", "print_openapi", "statekeeper-print-typescript"],
         conflicts_with_all = ["cluster", "remsh"]
     )]
     pub(crate) name: Option<String>,
@@ -88,6 +88,15 @@ pub struct Options {
     /// Print the OpenAPI document of the application's typed API, instead of starting a node
     #[arg(help_heading = TOOLS, long, conflicts_with_all = ["node-name", "cluster", "remsh", "eval", "export_stores"])]
     pub(crate) print_openapi: bool,
+
+    /// Print a TypeScript client for the application's typed API, instead of starting a node
+    #[arg(
+        help_heading = TOOLS,
+        id = "statekeeper-print-typescript",
+        long = "print-typescript",
+        conflicts_with_all = ["node-name", "cluster", "remsh", "eval", "export_stores", "print_openapi"]
+    )]
+    pub(crate) print_typescript: bool,
 
     /// Start N nodes, app_node1 to app_nodeN, on this machine, join them, and run app_node1's
     /// shell; leaving the shell stops them all

@@ -175,6 +175,7 @@ fn contradiction(options: &Options) -> Option<(ErrorKind, &'static str)> {
         || options.remsh.is_some()
         || options.eval.is_some()
         || options.print_openapi
+        || options.print_typescript
         || !options.export_stores.is_empty();
     let has_no_disk = options.starts_node() && options.node.no_disk;
     if options.task.is_some() && options.eval.is_some() {

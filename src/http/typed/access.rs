@@ -156,9 +156,6 @@ impl Grant {
     /// Allows the request without a name. Anonymous clients share their idempotency keys, so none
     /// gets a stored reply: a call with a key that was used before gets the status 422, and is not
     /// executed. A deletion ignores its key.
-    ///
-    /// A followed method runs separately for each named user. If many users follow a read that is
-    /// the same for all, grant it anonymously, so that they share one call.
     pub fn anonymous() -> Self {
         Self {
             caller: None,

@@ -9,7 +9,9 @@
 //! | `respond.rs` | authorizes a request, and executes it |
 //! | `reply.rs` | the JSON of a reply or a refusal |
 //! | `stream.rs` | the expiry of a stream, and the application's task beside it |
+//! | `subscriptions.rs` | many streams on one connection |
 //! | `openapi.rs` | the OpenAPI document |
+//! | `typescript.rs`, `client.ts` | the types of the TypeScript client, and its code |
 
 pub(super) mod access;
 pub(super) mod interface;
@@ -21,9 +23,13 @@ mod respond;
 #[cfg(feature = "openapi")]
 mod schemas;
 mod stream;
+mod subscriptions;
 mod types;
+#[cfg(feature = "openapi")]
+mod typescript;
 
 use std::fmt;
+use std::sync::Arc;
 
 use crate::untyped::IdComparison;
 use crate::{ActorType, GenServer, History, Node};
@@ -33,7 +39,7 @@ use self::access::{Access, Denial, Grant};
 use self::interface::HasInterface;
 use self::path::TypeTable;
 use self::respond::{AccessPolicy, TypedResponder};
-use self::types::{TypeRoutes, read_events};
+use self::types::{EventRoutes, TypeRoutes};
 use super::actors::{ActorsApi, CallRules};
 use super::exposed::{ExposedTypes, Exposure};
 use super::guard::RequestLimits;
@@ -169,7 +175,7 @@ impl TypedApi {
 
     /// Adds `GET TYPE/KEY/-/events` for a stream of events, and `GET TYPE/KEY/-/history` for pages.
     pub fn expose_events<A: ActorType<Actor: HasInterface + History>>(self) -> Self {
-        self.with::<A>(|it| it.events = Some(read_events::<A::Actor>))
+        self.with::<A>(|it| it.events = Some(EventRoutes::of::<A::Actor>()))
     }
 
     /// Adds `GET TYPE`, which lists keys. Each listing scans the keys of all nodes.
@@ -312,14 +318,47 @@ impl TypedApi {
         document
     }
 
+    /// The source of a [TypeScript client](crate::guide::browser_client) for these routes, as one
+    /// file without dependencies. Needs the feature `openapi`.
+    ///
+    /// The types are those of the [OpenAPI document](Self::openapi), in the namespace `Types`. In
+    /// their names, `_` replaces what is no letter or digit of ASCII, and stands before a name that
+    /// begins with no capital letter.
+    #[cfg(feature = "openapi")]
+    #[must_use]
+    pub fn typescript(&self) -> String {
+        typescript::client(&self.path, &self.types)
+    }
+
     /// Builds the service, which your router must nest. Like any handle, it keeps the node running.
+    ///
+    /// # Subscriptions
+    ///
+    /// The service also has `POST /-/subscriptions`, by which the TypeScript client follows many
+    /// streams on one connection. Its body lists their paths and queries below the API's path. The
+    /// arguments of a read may be JSON instead:
+    ///
+    /// ```json
+    /// [{"path": "/room/lobby/-/events?after=0"}, {"path": "/room/lobby/users", "arguments": {}}]
+    /// ```
+    ///
+    /// - Each subscription is authorized and counted like the `GET` of its path, with the headers
+    ///   and extensions of this request. Your layers see only this request.
+    /// - The response has the server-sent events of all. Each name begins with the index of its
+    ///   subscription, as in `0/message` or `1/reply`.
+    /// - The last event of a subscription is `end`. If it has failed, a `problem` comes before.
+    /// - The `id` of an event is its position. That of a value is a version which the value
+    ///   includes, as a text that sorts by age. `unchanged` gives the last value a later one.
+    /// - A call with `Accept: application/json; with=version` gets a version that includes it, in
+    ///   the header `Actor-Version`, unless that takes long. With the parameter `only=read`, the
+    ///   `POST` of a read is restricted like its `GET`.
     pub fn service(self, node: &Node) -> Service {
         let mut exposed = ExposedTypes::default();
         for routes in self.types.values() {
             let is_durable = routes.is_durable;
             (routes.add_to)(&mut exposed, Exposure::Typed { is_durable });
         }
-        Service::of(TypedResponder {
+        Service::of(Arc::new(TypedResponder {
             actors: ActorsApi::new(node, exposed, &self.limits, self.rules),
             types: self.types,
             policy: self.policy,
@@ -327,7 +366,7 @@ impl TypedApi {
             is_strict: self.is_strict,
             authorizations: self.limits.requests(node),
             limits: RequestLimits::new(node, &self.limits),
-        })
+        }))
     }
 
     fn with<A: ActorType<Actor: HasInterface>>(

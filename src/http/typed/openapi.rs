@@ -14,7 +14,7 @@ use super::super::idempotency::ID_MAX;
 use super::super::problem::Details;
 use super::interface::ErasedMethod;
 use super::path::TypeTable;
-use super::schemas::{Components, SchemaFn, has_same_fields, referenced_name};
+use super::schemas::{Components, SchemaFn, has_same_fields, referenced_name, unindented};
 use super::types::{BUILT_IN, TypeRoutes};
 
 /// The characters that a path segment has as `%XX`.
@@ -101,7 +101,7 @@ impl PathWriter<'_> {
         let mut responses = json!({ "200": self.json("The reply.", schemas.reply) });
         if method.format.can_refuse() {
             let about = "The method has refused, or the request was rejected.";
-            responses["4XX"] = self.problem(about, schemas.refusal);
+            responses["4XX"] = self.problem(about, schemas.problem);
         }
         if method.is_read
             && let Some(parameters) = self.query(schemas.arguments)
@@ -317,14 +317,6 @@ fn is_scalar(schema: &Value, named: &Map<String, Value>, depth: usize) -> bool {
         (.., Value::Array(kinds)) => kinds.iter().all(is_plain),
         (.., kind) => is_plain(kind),
     }
-}
-
-/// A doc comment without the space after each `///`.
-fn unindented(text: &str) -> String {
-    let lines = text
-        .lines()
-        .map(|line| line.strip_prefix(' ').unwrap_or(line));
-    Vec::from_iter(lines).join("\n").trim().to_owned()
 }
 
 /// Logs that two operations or two types have the same name.

@@ -18,7 +18,7 @@ use super::super::problem::{Problem, accepts_events};
 use super::super::shares::ShareHolder;
 use super::access::Action;
 use super::interface::ErasedMethod;
-use super::types::{BUILT_IN, ReadEventsFn, TypeRoutes};
+use super::types::{BUILT_IN, EventRoutes, TypeRoutes};
 
 /// The exposed types, by name.
 pub(super) type TypeTable = BTreeMap<&'static str, TypeRoutes>;
@@ -36,12 +36,18 @@ pub(super) struct Endpoint<'a> {
 
 pub(super) enum TypedOperation<'a> {
     Call(&'a ErasedMethod),
-    Follow(&'a ErasedMethod),
+    Stream(TypedStream<'a>),
     State,
-    Changes,
-    Events { read: ReadEventsFn, is_stream: bool },
+    History(EventRoutes),
     List(ListQuery),
     Delete,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum TypedStream<'a> {
+    Replies(&'a ErasedMethod),
+    Changes,
+    Events(EventRoutes),
 }
 
 impl<'a> Endpoint<'a> {
@@ -92,18 +98,22 @@ impl<'a> Endpoint<'a> {
                 }
                 get = method.filter(|it| it.is_read).map(|read| {
                     match accepts_events(&request.headers) {
-                        true => TypedOperation::Follow(read),
+                        true => TypedOperation::Stream(TypedStream::Replies(read)),
                         false => TypedOperation::Call(read),
                     }
                 });
                 post = method.map(TypedOperation::Call);
             }
             (_, [Some(BUILT_IN), Some("changes"), None]) => {
-                get = routes.has_state.then_some(TypedOperation::Changes);
+                get = routes
+                    .has_state
+                    .then_some(TypedOperation::Stream(TypedStream::Changes));
             }
-            (_, [Some(BUILT_IN), Some(name @ ("events" | "history")), None]) => {
-                let is_stream = name == "events";
-                get = (routes.events).map(|read| TypedOperation::Events { read, is_stream });
+            (_, [Some(BUILT_IN), Some("events"), None]) => {
+                get = (routes.events.map(TypedStream::Events)).map(TypedOperation::Stream);
+            }
+            (_, [Some(BUILT_IN), Some("history"), None]) => {
+                get = routes.events.map(TypedOperation::History);
             }
             _ => {}
         }
@@ -131,10 +141,12 @@ impl<'a> Endpoint<'a> {
         match &self.operation {
             TypedOperation::Call(method) if method.is_read => Action::Read(method.name),
             TypedOperation::Call(method) => Action::Write(method.name),
-            TypedOperation::Follow(method) => Action::Read(method.name),
+            TypedOperation::Stream(TypedStream::Replies(method)) => Action::Read(method.name),
             TypedOperation::State => Action::State,
-            TypedOperation::Changes => Action::Changes,
-            TypedOperation::Events { .. } => Action::Events,
+            TypedOperation::Stream(TypedStream::Changes) => Action::Changes,
+            TypedOperation::Stream(TypedStream::Events(_)) | TypedOperation::History(_) => {
+                Action::Events
+            }
             TypedOperation::List(wanted) => Action::List(wanted.prefix.clone()),
             TypedOperation::Delete => Action::Delete,
         }

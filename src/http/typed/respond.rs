@@ -10,10 +10,9 @@ use crate::untyped::{CallMode, MethodRequest, Privilege, UntypedCall};
 use crate::{CallError, CallId, Node};
 use axum::body::Body;
 use axum::extract::{Query, Request};
-use axum::http::header::WWW_AUTHENTICATE;
+use axum::http::header::{ACCESS_CONTROL_EXPOSE_HEADERS, WWW_AUTHENTICATE};
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, StatusCode};
-use axum::response::sse::Event;
 use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
@@ -22,23 +21,28 @@ use rmpv::Value;
 use tokio::time::timeout;
 
 use super::super::actors::{ActorsApi, KEY_IN_QUERY, key_in_query};
-use super::super::events::RECONNECT_DELAY;
 use super::super::exposed::Address;
 use super::super::guard::{self, Admitted, RequestLimits};
 use super::super::idempotency::{anonymous_key_reused, id_of};
 use super::super::live;
 use super::super::log::{LoggedRoute, log_failure, log_limit};
-use super::super::problem::{Problem, json_response};
+use super::super::problem::{Problem, accepts_with, json_response};
 use super::super::service::ApiResponder;
 use super::super::shares::SharedLimit;
+use super::super::sse::{self, LiveValue, SseFrame, SseFrames};
 use super::access::{Access, Action, Denial, Grant};
 use super::interface::ErasedMethod;
-use super::path::{Endpoint, TypeTable, TypedOperation};
+use super::path::{Endpoint, TypeTable, TypedOperation, TypedStream};
 use super::stream::StreamLifetime;
+use super::subscriptions::{self, UngrantedSubscription};
 use super::types::EventRead;
 
 /// How long the authorization function may take.
 const AUTHORIZATION_MAX: Duration = Duration::from_secs(10);
+
+/// The response header with a version that includes the call, and how long a response waits for it.
+const VERSION_HEADER: &str = "actor-version";
+const VERSION_WAIT_MAX: Duration = Duration::from_millis(200);
 
 type Authorizer = Box<dyn Fn(Access) -> BoxFuture<'static, Result<Grant, Denial>> + Send + Sync>;
 
@@ -61,7 +65,7 @@ pub(super) struct TypedResponder {
     pub(super) authorizations: SharedLimit,
 }
 
-impl ApiResponder for TypedResponder {
+impl ApiResponder for Arc<TypedResponder> {
     fn node(&self) -> &Node {
         &self.actors.node
     }
@@ -71,10 +75,18 @@ impl ApiResponder for TypedResponder {
         let request = Arc::new(request);
         let mut admitted = None;
         let response = async {
+            if subscriptions::is_requested_by(&request) {
+                let api = Self::clone(self);
+                let open = move |request, it| Self::clone(&api).subscribe(request, it);
+                let response;
+                (response, admitted) =
+                    Box::pin(subscriptions::respond(&request, body, open)).await?;
+                return Ok(response);
+            }
             let endpoint = Endpoint::of(self.node(), &self.types, &request)?;
             let grant = self.authorize(&endpoint, &request).await?;
             let caller = grant.share_holder();
-            admitted = (self.privilege(&grant) == Privilege::Client).then_some(Admitted { caller });
+            admitted = self.admitted(&grant);
             let permit = self.limits.permit(Some(endpoint.share_holder()), caller)?;
             let execution = pin!(self.execute(endpoint, grant, &request, body));
             self.limits.run((permit, caller), execution).await
@@ -95,6 +107,30 @@ impl ApiResponder for TypedResponder {
 }
 
 impl TypedResponder {
+    /// Opens one of the subscriptions of a request.
+    async fn subscribe(
+        self: Arc<Self>,
+        request: Parts,
+        subscription: UngrantedSubscription,
+    ) -> Result<SseFrames, Problem> {
+        let request = Arc::new(request);
+        let frames = async {
+            let endpoint = Endpoint::of(&self.actors.node, &self.types, &request)?;
+            let TypedOperation::Stream(stream) = endpoint.operation else {
+                let detail = "a subscription needs the path of a read, of changes or of events";
+                return Err(Problem::bad(detail));
+            };
+            let grant = self.authorize(&endpoint, &request).await?;
+            let arguments = subscription.grant(self.admitted(&grant))?;
+            let holders = (Some(endpoint.share_holder()), grant.share_holder());
+            let _permit = self.limits.permit(holders.0, holders.1)?;
+            self.open(endpoint, stream, grant, &request, arguments)
+                .await
+        };
+        let frames = frames.await;
+        frames.map_err(|problem| problem.concealed_at(&self.logged_route(&request)))
+    }
+
     /// The route of a request as the log may show it.
     fn logged_route(&self, request: &Parts) -> LoggedRoute {
         let mut segments = Vec::from_iter(request.uri.path().splitn(4, '/'));
@@ -106,7 +142,8 @@ impl TypedResponder {
         let key = in_query.flatten().unwrap_or_else(decoded);
         let of_type = self.types.get(*kind).map(|routes| routes.key_privacy);
         let privacy = self
-            .node()
+            .actors
+            .node
             .key_policy()
             .apply(of_type.unwrap_or(KeyPrivacy::Secret));
         let logged = privacy.logged_key(&key).into_owned();
@@ -126,8 +163,10 @@ impl TypedResponder {
         let action = endpoint.action();
         let mut grant = self.decide(endpoint, action.clone(), request).await?;
         // A read may call the writes of other actors only if its user may also write.
+        let may_write =
+            || request.method == Method::POST && !accepts_with(&request.headers, "only=read");
         grant.is_read_only = match action {
-            Action::Read(method) if request.method == Method::POST => {
+            Action::Read(method) if may_write() => {
                 match self.decide(endpoint, Action::Write(method), request).await {
                     Err(Denial::Unavailable) => return Err(Denial::Unavailable.into()),
                     decision => decision.is_err(),
@@ -164,7 +203,7 @@ impl TypedResponder {
         };
         let key = (!matches!(action, Action::List(_))).then(|| endpoint.key.to_string());
         let decision = authorize(Access {
-            node: self.node().clone(),
+            node: self.actors.node.clone(),
             request: Arc::clone(request),
             actor_type: endpoint.kind,
             key,
@@ -181,7 +220,7 @@ impl TypedResponder {
     async fn execute(
         &self,
         endpoint: Endpoint<'_>,
-        mut grant: Grant,
+        grant: Grant,
         request: &Arc<Parts>,
         body: Body,
     ) -> Result<Response, Problem> {
@@ -191,32 +230,15 @@ impl TypedResponder {
             TypedOperation::Call(method) => {
                 self.call(&endpoint, method, &grant, request, body).await
             }
-            TypedOperation::Follow(method) => {
-                let lifetime = StreamLifetime::begin(&mut grant);
-                Ok(lifetime.apply(self.follow(&endpoint, method, &grant, request)?))
+            TypedOperation::Stream(stream) => {
+                let frames = Box::pin(self.open(endpoint, stream, grant, request, None));
+                Ok(sse::respond(frames.await?))
             }
             TypedOperation::State => {
                 Box::pin(actors.read(of, actors.wants_committed(&request.uri)?)).await
             }
-            TypedOperation::Changes => {
-                let lifetime = StreamLifetime::begin(&mut grant);
-                let permit = actors.stream_permit(grant.share_holder())?;
-                Ok(lifetime.apply(Box::pin(actors.changes(of, permit)).await?))
-            }
-            TypedOperation::Events { read, is_stream } => {
-                let lifetime = is_stream.then(|| StreamLifetime::begin(&mut grant));
-                let response = read(EventRead {
-                    actors: Arc::clone(actors),
-                    key: endpoint.key.into_owned(),
-                    request: Arc::clone(request),
-                    grant,
-                    is_durable: endpoint.is_durable,
-                    is_stream,
-                });
-                Ok(match lifetime {
-                    Some(lifetime) => lifetime.apply(response.await?),
-                    None => response.await?,
-                })
+            TypedOperation::History(events) => {
+                (events.page)(self.event_read(endpoint, grant, request)).await
             }
             TypedOperation::List(ref wanted) => Box::pin(actors.list(of.0, wanted)).await,
             TypedOperation::Delete => {
@@ -225,6 +247,43 @@ impl TypedResponder {
                 let id = id.filter(|_| self.privilege(&grant) == Privilege::Client);
                 Box::pin(actors.delete(of, id)).await
             }
+        }
+    }
+
+    /// Opens a stream. Without `arguments`, a read has those of the query.
+    async fn open(
+        &self,
+        endpoint: Endpoint<'_>,
+        stream: TypedStream<'_>,
+        mut grant: Grant,
+        request: &Arc<Parts>,
+        arguments: Option<Value>,
+    ) -> Result<SseFrames, Problem> {
+        let lifetime = StreamLifetime::begin(&mut grant);
+        let frames = match stream {
+            TypedStream::Replies(method) => {
+                self.follow(&endpoint, method, &grant, request, arguments)?
+            }
+            _ if arguments.is_some() => return Err(Problem::bad("only a read takes arguments")),
+            TypedStream::Changes => {
+                let permit = self.actors.stream_permit(grant.share_holder())?;
+                let of = (endpoint.kind, &*endpoint.key);
+                self.actors.changes(of, permit).await?
+            }
+            TypedStream::Events(events) => {
+                (events.follow)(self.event_read(endpoint, grant, request)).await?
+            }
+        };
+        Ok(lifetime.apply(frames))
+    }
+
+    fn event_read(&self, endpoint: Endpoint<'_>, grant: Grant, request: &Arc<Parts>) -> EventRead {
+        EventRead {
+            actors: Arc::clone(&self.actors),
+            key: endpoint.key.into_owned(),
+            request: Arc::clone(request),
+            grant,
+            is_durable: endpoint.is_durable,
         }
     }
 
@@ -245,14 +304,6 @@ impl TypedResponder {
             }
             false => Default::default(),
         };
-        if body.as_ref().is_some_and(|body| !body.is_map()) {
-            let detail = "the body must be an object with the arguments by name; send {} for none";
-            return Err(Problem::new(
-                StatusCode::UNPROCESSABLE_ENTITY,
-                "bad_call",
-                detail,
-            ));
-        }
         let at = self.address(endpoint, method, grant, id);
         let call = self.call_of(endpoint, method, request, body)?;
         let by = self.privilege(grant);
@@ -265,6 +316,7 @@ impl TypedResponder {
         {
             return Err(anonymous_key_reused());
         }
+        let wants_version = reply.is_ok() && accepts_with(&request.headers, "with=version");
         let response = reply.and_then(|reply| method.format.respond(&reply)?.map(json_response));
         // The problem becomes a response here, so it is concealed first.
         let response = response.map_err(|problem| {
@@ -272,43 +324,68 @@ impl TypedResponder {
                 .concealed_at(&self.logged_route(request))
                 .with_advice_for(id)
         });
-        Ok(response.into_response())
+        let mut response = response.into_response();
+        if wants_version {
+            Box::pin(self.add_version(endpoint, &mut response)).await;
+        }
+        Ok(response)
     }
 
-    /// Responds with a stream of the replies to a read.
+    /// Tells a client which of its live values include its call. Without that, it reads them anew.
+    async fn add_version(&self, endpoint: &Endpoint<'_>, response: &mut Response) {
+        let at = self.actors.at(&endpoint.key, None);
+        if let Ok(exposed) = self.actors.types.get(endpoint.kind)
+            && let Ok(Ok(version)) = timeout(VERSION_WAIT_MAX, exposed.version(at)).await
+            && let Ok(version) = HeaderValue::try_from(sse::version_text(version))
+        {
+            let (headers, name) = (response.headers_mut(), VERSION_HEADER);
+            headers.insert(name, version);
+            headers.insert(
+                ACCESS_CONTROL_EXPOSE_HEADERS,
+                HeaderValue::from_static(name),
+            );
+        }
+    }
+
+    /// Opens a stream of the replies to a read.
     fn follow(
         &self,
         endpoint: &Endpoint<'_>,
         method: &ErasedMethod,
         grant: &Grant,
         request: &Parts,
-    ) -> Result<Response, Problem> {
+        arguments: Option<Value>,
+    ) -> Result<SseFrames, Problem> {
         // The stream would end at once, without a reason.
-        if !self.node().view().status.answers() {
+        if !self.actors.node.view().status.answers() {
             return Err(CallError::Suspended(Vec::new()).into());
         }
         let permit = self.actors.stream_permit(grant.share_holder())?;
-        let call = self.call_of(endpoint, method, request, None)?;
+        let call = self.call_of(endpoint, method, request, arguments)?;
         let exposed = self.actors.types.get(endpoint.kind)?;
         let replies = exposed.follow(self.address(endpoint, method, grant, None), call)?;
         let format = method.format.clone();
         let route = self.logged_route(request);
-        let values =
-            replies.map(
-                move |reply| match reply.and_then(|reply| format.respond(&reply)) {
-                    Ok(Ok(json)) => ("reply", json),
-                    Ok(Err(refusal)) => ("refused", refusal.to_json()),
-                    Err(error) => (
-                        "problem",
-                        Problem::from(error).concealed_at(&route).to_json(),
-                    ),
-                },
-            );
-        let opening = Event::default().retry(RECONNECT_DELAY);
-        Ok(live::respond(
-            self.node(),
+        let frames = replies.map(move |reply| {
+            let value = reply.and_then(|(version, reply)| {
+                let (name, json) = match format.respond(&reply)? {
+                    Ok(json) => ("reply", json),
+                    Err(refusal) => ("refused", refusal.to_json()),
+                };
+                Ok(SseFrame::Value(LiveValue {
+                    name,
+                    json,
+                    version,
+                }))
+            });
+            let failed = |error| Problem::from(error).concealed_at(&route).to_json();
+            value.unwrap_or_else(|error| SseFrame::Problem(failed(error)))
+        });
+        let (opening, frames) = (SseFrame::Opening, live::changes_in(frames.boxed()));
+        Ok(sse::while_serving(
+            &self.actors.node,
             Some(opening),
-            values.boxed(),
+            frames,
             permit,
         ))
     }
@@ -320,6 +397,14 @@ impl TypedResponder {
         request: &Parts,
         body: Option<Value>,
     ) -> Result<UntypedCall, Problem> {
+        if body.as_ref().is_some_and(|body| !body.is_map()) {
+            let detail = "the body must be an object with the arguments by name; send {} for none";
+            return Err(Problem::new(
+                StatusCode::UNPROCESSABLE_ENTITY,
+                "bad_call",
+                detail,
+            ));
+        }
         // The parser would replace invalid UTF-8.
         percent_decode_str(request.uri.query().unwrap_or_default())
             .decode_utf8()
@@ -352,6 +437,12 @@ impl TypedResponder {
             mode,
             ..at
         }
+    }
+
+    /// The mark of a request that has a known user.
+    fn admitted(&self, grant: &Grant) -> Option<Admitted> {
+        let caller = grant.share_holder();
+        (self.privilege(grant) == Privilege::Client).then_some(Admitted { caller })
     }
 
     /// A request is anonymous if an authorization function has granted it without a name.

@@ -45,6 +45,8 @@ pub(super) struct MethodSchemas {
     pub(super) arguments: SchemaFn,
     pub(super) reply: SchemaFn,
     pub(super) refusal: SchemaFn,
+    /// The problem details with the refusal.
+    pub(super) problem: SchemaFn,
 }
 
 impl MethodSchemas {
@@ -53,17 +55,17 @@ impl MethodSchemas {
             body: SchemaGenerator::subschema_for::<A>,
             arguments: A::json_schema,
             reply: SchemaGenerator::subschema_for::<T>,
-            refusal: SchemaGenerator::subschema_for::<RefusalDetails<E>>,
+            refusal: SchemaGenerator::subschema_for::<E>,
+            problem: SchemaGenerator::subschema_for::<RefusalDetails<E>>,
         }
     }
 }
 
 impl Default for MethodSchemas {
     fn default() -> Self {
-        let object: SchemaFn = |_| json_schema!({ "type": "object" });
         Self {
-            body: object,
-            arguments: object,
+            body: |_| json_schema!({ "type": "object" }),
+            arguments: |_| json_schema!({ "type": "object", "additionalProperties": true }),
             ..Self::of::<AnyJson, AnyJson, AnyJson>()
         }
     }
@@ -71,6 +73,7 @@ impl Default for MethodSchemas {
 
 pub(super) struct TypeSchemas {
     pub(super) state: SchemaFn,
+    pub(super) event: SchemaFn,
     pub(super) event_page: SchemaFn,
 }
 
@@ -80,6 +83,7 @@ impl TypeSchemas {
     }
 
     pub(super) fn set_event<E: JsonSchema>(&mut self) {
+        self.event = SchemaGenerator::subschema_for::<E>;
         self.event_page = SchemaGenerator::subschema_for::<JsonPage<E>>;
     }
 }
@@ -88,6 +92,7 @@ impl Default for TypeSchemas {
     fn default() -> Self {
         Self {
             state: SchemaGenerator::subschema_for::<AnyJson>,
+            event: SchemaGenerator::subschema_for::<AnyJson>,
             event_page: SchemaGenerator::subschema_for::<JsonPage<AnyJson>>,
         }
     }
@@ -360,6 +365,14 @@ fn pascal_case(text: &str) -> String {
         .collect()
 }
 
-fn elements(array: &Value) -> &[Value] {
+pub(super) fn elements(array: &Value) -> &[Value] {
     array.as_array().map_or(&[], Vec::as_slice)
+}
+
+/// A doc comment without the space after each `///`.
+pub(super) fn unindented(text: &str) -> String {
+    let lines = text
+        .lines()
+        .map(|line| line.strip_prefix(' ').unwrap_or(line));
+    Vec::from_iter(lines).join("\n").trim().to_owned()
 }

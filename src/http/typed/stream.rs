@@ -1,12 +1,11 @@
 //! The lifetime of a stream in a typed API: the expiry of its grant, and the application's task.
 
-use axum::body::Body;
-use axum::response::Response;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use tokio::task::JoinSet;
 use tokio::time::{Sleep, sleep};
 
+use super::super::sse::SseFrames;
 use super::access::Grant;
 
 /// The expiry of one stream, and the application's task that runs while the stream is open.
@@ -28,14 +27,13 @@ impl StreamLifetime {
     }
 
     /// Runs the task as long as this stream is open, and ends the stream when the grant expires.
-    /// Each frame is a whole event, so none is cut.
-    pub(super) fn apply(self, stream: Response) -> Response {
+    pub(super) fn apply(self, frames: SseFrames) -> SseFrames {
         // The set aborts its task when it is dropped, also if the client disconnects.
         let task = self.while_open.map(|task| JoinSet::from_iter([task]));
         let expiry = async move {
             self.expiry.await;
             drop(task);
         };
-        stream.map(|body| Body::from_stream(body.into_data_stream().take_until(expiry)))
+        frames.take_until(expiry).boxed()
     }
 }

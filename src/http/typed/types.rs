@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::History;
+use crate::{Events, History};
 use axum::http::request::Parts;
 use axum::response::Response;
 use futures_util::future::BoxFuture;
@@ -11,6 +11,7 @@ use super::super::actors::ActorsApi;
 use super::super::events::{self, EventView};
 use super::super::exposed::{ExposedTypes, Exposure};
 use super::super::problem::Problem;
+use super::super::sse::SseFrames;
 use super::access::Grant;
 use super::interface::{ErasedMethod, HasInterface, Interface};
 use crate::call::key_privacy::KeyPrivacy;
@@ -28,7 +29,7 @@ pub(super) struct TypeRoutes {
     pub(super) has_state: bool,
     pub(super) has_listing: bool,
     pub(super) has_deletion: bool,
-    pub(super) events: Option<ReadEventsFn>,
+    pub(super) events: Option<EventRoutes>,
 }
 
 impl TypeRoutes {
@@ -60,31 +61,45 @@ pub(super) struct EventRead {
     pub(super) request: Arc<Parts>,
     pub(super) grant: Grant,
     pub(super) is_durable: bool,
-    /// Whether it asks for a stream, and not for a page.
-    pub(super) is_stream: bool,
 }
 
-/// [`read_events`] for some actor type.
-pub(super) type ReadEventsFn = fn(EventRead) -> BoxFuture<'static, Result<Response, Problem>>;
+type EventReadFn<T> = fn(EventRead) -> BoxFuture<'static, Result<T, Problem>>;
 
-pub(super) fn read_events<G: History>(
-    read: EventRead,
-) -> BoxFuture<'static, Result<Response, Problem>> {
-    Box::pin(async move {
-        let caller = read.grant.share_holder();
-        let view = EventView::mapped(read.grant.into_event_map::<G::Event>()?);
-        let node = &read.actors.node;
-        let actor = node.actor::<G>(&read.key);
-        let events = if read.is_durable {
-            actor.durable()
-        } else {
-            actor
+/// The operations on the events of some actor type.
+#[derive(Clone, Copy)]
+pub(super) struct EventRoutes {
+    pub(super) page: EventReadFn<Response>,
+    pub(super) follow: EventReadFn<SseFrames>,
+}
+
+impl EventRoutes {
+    pub(super) fn of<G: History>() -> Self {
+        Self {
+            page: |read| Box::pin(read.page::<G>()),
+            follow: |read| Box::pin(read.follow::<G>()),
         }
-        .events();
-        if !read.is_stream {
-            return events::page(events, view, &read.request.uri).await;
+    }
+}
+
+impl EventRead {
+    async fn page<G: History>(self) -> Result<Response, Problem> {
+        let events = self.events::<G>();
+        let view = EventView::mapped(self.grant.into_event_map::<G::Event>()?);
+        events::page(events, view, &self.request.uri).await
+    }
+
+    async fn follow<G: History>(self) -> Result<SseFrames, Problem> {
+        let (events, caller) = (self.events::<G>(), self.grant.share_holder());
+        let view = EventView::mapped(self.grant.into_event_map::<G::Event>()?);
+        let permit = self.actors.stream_permit(caller)?;
+        events::follow(&self.actors.node, events, view, &self.request, permit).await
+    }
+
+    fn events<G: History>(&self) -> Events<G::Event> {
+        let actor = self.actors.node.actor::<G>(&self.key);
+        match self.is_durable {
+            true => actor.durable().events(),
+            false => actor.events(),
         }
-        let permit = read.actors.stream_permit(caller)?;
-        events::follow(node, events, view, &read.request, permit).await
-    })
+    }
 }

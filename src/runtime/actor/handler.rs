@@ -116,7 +116,7 @@ impl Live {
             call_transport,
             waiting,
         );
-        cx.caller = caller.map(Into::into);
+        cx.set_caller(caller);
         if !backup.jobs().0.is_empty() || !backup.dead_letters().is_empty() {
             cx.set_jobs(backup, job_end.as_ref());
         }
@@ -214,14 +214,16 @@ impl Live {
             later_replies,
             deletes: cx.deletes(),
         };
-        self.changes_of(
-            hosting,
-            (instance, this_node),
-            mode,
-            delivery,
-            job_end,
-            output,
-        )
+        let at = (instance, this_node);
+        let mut done = self.changes_of(hosting, at, mode, delivery, job_end, output);
+        if mode.contains(CallMode::MARKS_SHARED)
+            && !is_deferred
+            && !cx.is_caller_read()
+            && let Ok(done) = &mut done
+        {
+            done.reply = call::with_shared_mark(&done.reply);
+        }
+        done
     }
 
     /// Like [`handle`](Self::handle), for code that does not know the type. It takes an allocation.

@@ -62,6 +62,7 @@ const LIMITS: &str = "
 | Concurrent requests | http/shares.rs | REQUESTS_MIN |
 | Concurrent streams | http/shares.rs | STREAMS_MIN |
 | Events in a page | http/events.rs | EVENTS_MAX |
+| Subscriptions of one client | http/typed/subscriptions.rs | SUBSCRIPTIONS_MAX |
 | Concurrent lists | http/actors.rs | LISTS_MAX |
 | Keys in a page | http/actors.rs | PAGE_MAX |
 | Length of an Idempotency-Key | http/idempotency.rs | ID_MAX |

@@ -8,6 +8,7 @@ use statekeeper_harness::erlang::{Epmd, has};
 use statekeeper_harness::sandbox::run;
 
 use super::{Call, Cart, Scene, with_shell};
+use crate::actors::auction::Auction;
 use crate::actors::steady;
 
 #[test]
@@ -123,6 +124,31 @@ fn the_casts_and_calls_of_one_process_keep_their_order_through_any_node() {
     let options = ["-dist_listen", "false", "-erl_epmd_port", &port];
     let mut shell = scene.shell(&epmd, "shell@127.0.0.1", &options);
     assert_eq!(shell.ask(&notes), "[true,true]");
+}
+
+#[test]
+#[ignore = "slow"]
+fn requests_that_wait_for_later_replies_hold_up_neither_their_sender_nor_its_node() {
+    let Some(epmd) = Epmd::start() else { return };
+    let scene = Scene::open(epmd.port);
+    let cluster = Cluster::start(2, |config| steady(config).register(Auction::actor()));
+    let cluster = scene.runtime.block_on(cluster).expect("a cluster");
+    let listener = Erlang::new(&cluster.node(0)).expose::<Auction>();
+    let listener = listener.cookie_file(scene.sandbox.path("home/.erlang.cookie"));
+    let listener = scene.runtime.block_on(listener.epmd_port(epmd.port).open());
+    let listener = listener.expect("an Erlang listener");
+    // These requests exceed the listener's backpressure limit.
+    let winners = format!(
+        r#"Auction = {{auction, '{}'}}, Ask = {{lamp, {{winner, #{{within_ms => 3600000}}}}}},
+        gen_server:cast(Auction, Ask), Requests = [gen_server:send_request(Auction, Ask) || _ <- lists:seq(1, 1100)],
+        gen_server:call(Auction, {{lamp, {{close, #{{name => <<"ann">>}}}}}}, infinity),
+        lists:usort([gen_server:wait_response(Request, infinity) || Request <- Requests])"#,
+        cluster.node(0).name()
+    );
+    let port = listener.addr().port().to_string();
+    let options = ["-dist_listen", "false", "-erl_epmd_port", &port];
+    let mut shell = scene.shell(&epmd, "shell@127.0.0.1", &options);
+    assert_eq!(shell.ask(&winners), r#"[{reply,<<"ann">>}]"#);
 }
 
 #[test]

@@ -12,7 +12,9 @@ mod shares;
 mod statuses;
 mod streams;
 mod strict;
+mod subscriptions;
 mod table;
+mod typescript;
 mod values;
 
 use std::collections::BTreeMap;

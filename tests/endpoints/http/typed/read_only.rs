@@ -157,6 +157,10 @@ fn a_read_may_write_for_a_post_with_a_write_grant_and_for_a_call_from_rust() {
     with_site(|site| {
         let post = |user, way| site.answer(&reach(user, "POST", way, "old", 1));
         problem(post("unsure", "call"), (503, "overloaded", "not_done"));
+        // The TypeScript client retries a read without a key.
+        let restricted = reach("ann", "POST", "call", "old", 1);
+        let restricted = restricted.header("accept", "application/json; only=read");
+        problem(site.answer(&restricted), (500, "failed", "not_done"));
         assert_eq!(post("ann", "call"), (200, json!(6)));
         let direct = site
             .node

@@ -529,7 +529,7 @@ fn reward(player: &str) -> Request {
     Request::new(&format!("POST /servers/player/{player}")).json(r#"{"Reward": [1]}"#)
 }
 
-fn upstreams(cluster: &Cluster) -> [SocketAddr; 3] {
+pub(super) fn upstreams(cluster: &Cluster) -> [SocketAddr; 3] {
     NODES.map(|name| http_addr(&cluster.sandbox, name))
 }
 

@@ -18,6 +18,8 @@ use statekeeper_harness::programs::notes;
 use statekeeper_harness::sandbox::{Sandbox, run};
 use tokio::runtime::Runtime;
 
+use super::balancers::{Balancer, Kind, upstreams};
+
 fn start() -> Cluster {
     let cluster = Cluster::empty(Sandbox::new());
     let spec = |name| {
@@ -81,7 +83,11 @@ fn a_program_prints_its_document_without_starting_a_node() {
 
 /// Opens the page of that node in a browser of its own, and signs in.
 async fn open(sandbox: &Sandbox, node: &str, user: &str) -> Res<Browser> {
-    let mut page = Browser::open(&sandbox.path(user), &url(sandbox, node)).await?;
+    open_at(sandbox, &url(sandbox, node), user).await
+}
+
+async fn open_at(sandbox: &Sandbox, url: &str, user: &str) -> Res<Browser> {
+    let mut page = Browser::open(&sandbox.path(user), url).await?;
     let form = "document.querySelector('#sign-in')";
     page.until(&format!("{form}.hidden === false")).await?;
     page.run(&format!(
@@ -219,6 +225,116 @@ fn a_browser_pages_through_100_000_notes_by_tag_and_stays_live_through_a_kill() 
         add(&mut page, "new #work").await?;
         begins_with(&mut page, "new #work").await
     })
+}
+
+#[test]
+#[ignore = "slow"]
+fn behind_nginx_two_browsers_keep_50_subscriptions_through_a_kill_and_a_deploy() -> Res<()> {
+    follow_through_faults(Kind::Nginx)
+}
+
+#[test]
+#[ignore = "slow"]
+fn behind_haproxy_two_browsers_keep_50_subscriptions_through_a_kill_and_a_deploy() -> Res<()> {
+    follow_through_faults(Kind::Haproxy)
+}
+
+/// Each page adds notes all the time, over HTTP/1.1. It records each value that lacks a note whose
+/// call has returned, each gap in the events, and each failed call.
+const FOLLOW_AND_ADD: &str = "
+    window.scene = { added: 0, totals: [], numbers: [], faults: [], isOver: false };
+    import('/api.js').then(async ({ createApi }) => {
+        const notebook = createApi().notebook(me.innerText), ignore = () => {};
+        for (let at = 0; at < 25; at++) {
+            notebook.notes.follow({ tag: `t${at}` }, ({ total }) => {
+                if (total < scene.added) scene.faults.push(`${total} after ${scene.added}`);
+                scene.totals[at] = total;
+            }, ignore);
+            notebook.$events.follow(({ number }) => {
+                if (number !== (scene.numbers[at] ?? 0) + 1) scene.faults.push(`event ${number}`);
+                scene.numbers[at] = number;
+            }, ignore);
+        }
+        while (!scene.isOver) {
+            const added = await notebook.add.try({ text: 'tea' });
+            if (added.value !== ++scene.added) scene.faults.push(added.value ?? added.error.message);
+            await new Promise((resolve) => setTimeout(resolve, 700));
+        }
+        scene.hasEnded = true;
+    })";
+
+fn follow_through_faults(kind: Kind) -> Res<()> {
+    if !kind.is_installed() || !Browser::is_there("the TypeScript client") {
+        return Ok(());
+    }
+    let (cluster, runtime) = (start(), Runtime::new()?);
+    // On a busy machine, a sign-in may take longer than the usual timeout.
+    let balancer = Balancer::with_timeout(kind, &cluster.sandbox, upstreams(&cluster), "120s");
+    let url = format!("http://{}", balancer.addr);
+    let mut pages = Vec::new();
+    for user in ["ann", "bob"] {
+        let mut page = runtime.block_on(open_at(&cluster.sandbox, &url, user))?;
+        runtime.block_on(page.run(FOLLOW_AND_ADD))?;
+        pages.push(page);
+    }
+    let all_have = |count| {
+        format!("[...scene.totals, ...scene.numbers].filter((it) => it >= {count}).length === 50")
+    };
+    let mut go_on = || {
+        pages.iter_mut().try_for_each(|page| {
+            runtime.block_on(page.run("scene.goal = scene.added + 2"))?;
+            runtime.block_on(page.until(&all_have("scene.goal")))
+        })
+    };
+    go_on()?;
+    let killed = cluster.kill9("b");
+    go_on()?;
+    cluster.restart(&killed);
+    for name in ["a", "b", "c"] {
+        cluster.wait_serving();
+        cluster.restart(&cluster.terminate(name));
+        go_on()?;
+    }
+    runtime.block_on(async move {
+        for mut page in pages {
+            page.run("scene.isOver = true").await?;
+            let is_shown = "total.innerText === `${scene.added} notes in all`";
+            let have_all = all_have("scene.added");
+            page.until(&format!("!!scene.hasEnded && {have_all} && {is_shown}"))
+                .await?;
+            assert_eq!(page.run("scene.faults").await?, json!([]));
+        }
+        Ok(())
+    })
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_page_has_the_current_client_and_passes_the_type_checker() -> Res<()> {
+    if !has("deno") {
+        return Ok(());
+    }
+    let sandbox = Sandbox::new();
+    let client = succeed(&sandbox, notes(), &["--print-typescript"]);
+    fs::write(sandbox.path("api.ts"), client)?;
+    let page = include_str!("../../../../examples/notes/page.js");
+    fs::write(
+        sandbox.path("page.js"),
+        page.replace("./api.js", "./api.ts"),
+    )?;
+    let deno = |arguments: &[&str]| {
+        let command = [&["DENO_NO_UPDATE_CHECK=1", "deno"], arguments].concat();
+        succeed(&sandbox, "env", &command)
+    };
+    deno(&["check", "page.js"]);
+    deno(&["transpile", "api.ts", "-o", "api.js"]);
+    let stored = include_str!("../../../../examples/notes/api.js");
+    let is_current = fs::read_to_string(sandbox.path("api.js"))? == stored;
+    assert!(
+        is_current,
+        "write `api.js` anew, as the example's `main.rs` says"
+    );
+    Ok(())
 }
 
 #[test]

@@ -306,7 +306,7 @@ fn what_a_later_release_has_added_to_a_state_stays_until_the_state_ends() {
     let mut backup = Backup::read(&[], 0).expect("it is new");
     commit(&mut backup, 1, b"");
     let data = backup.encode(&backup.dedup).expect("it has room");
-    let added = [&data, &b"\0\0\0\0\0\0\0more fields"[..]].concat();
+    let added = [&data, &b"\0\0\0\0\0\0\0\0more fields"[..]].concat();
     let mut backup = Backup::read(&added, 1).expect("it is whole");
     commit(&mut backup, 2, b"");
     let written = backup.encode(&backup.dedup).expect("it has room");
