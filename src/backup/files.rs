@@ -11,7 +11,7 @@ use std::path::PathBuf;
 
 use tokio::io::AsyncSeekExt;
 
-use super::export::online::{cluster_warning, write_all};
+use super::export::online::{cluster_doubt, write_all};
 use super::export::pending::PendingFile;
 use super::format::trailer::Trailer;
 use super::import::{ImportOptions, check_states, find_gap, read_all};
@@ -48,8 +48,8 @@ pub(crate) async fn export(target: &ShellTarget, file: &str) -> Result<Vec<Strin
     if let Some(gap) = end.gap(&for_nodes) {
         return Err(format!("{done}, but the export is incomplete: {gap}"));
     }
-    if let Some(warning) = cluster_warning(target).await {
-        warn(warning);
+    if let Some(doubt) = cluster_doubt(target).await {
+        return Err(format!("{done}, but {doubt}"));
     }
     if end.count == 0 {
         warn("the cluster has no actors, so the export is empty; keep your earlier exports");

@@ -57,9 +57,9 @@ pub(crate) use outcome::{
 pub(crate) use payload::sample_request;
 pub(crate) use payload::{
     CALL_CHAIN_MAX, CallChain, DeadlockProbe, ExistenceProbe, HandlersCall, Maintenance, Operation,
-    arrival, asked_by, class_of, committed_state, delete, hold, import, is_arrival, is_plain,
-    job_request, later_query, of_encoded, of_handler, of_job, request, request_kind, resume,
-    running, set_running, state, timers, without_id,
+    arrival, asked_by, class_of, committed_state, delete, end_hold, hold, import, is_arrival,
+    is_plain, job_request, later_query, of_encoded, of_handler, of_job, request, request_kind,
+    resume, running, set_running, state, timers, without_id,
 };
 pub(crate) use stub::StubTransport;
 pub(crate) use timers::ListedTimer;

@@ -407,7 +407,7 @@ pub(crate) fn import(replaces: bool, content: &[u8]) -> Request {
     request_of([&[IMPORT, replaces.into()], content].concat().into(), false)
 }
 
-/// The request to end the pause of an imported actor. Answers whether it was paused.
+/// The request to end the pause of an imported actor, unless it is held. Answers whether it has.
 pub(crate) fn resume() -> Request {
     requests::send_request(&SendRequest::Resume)
 }
@@ -415,6 +415,11 @@ pub(crate) fn resume() -> Request {
 /// The request to hold the work of an imported actor. Answers whether it has any.
 pub(crate) fn hold() -> Request {
     requests::send_request(&SendRequest::Hold)
+}
+
+/// The request to end the pause of a held actor. Answers whether it has.
+pub(crate) fn end_hold() -> Request {
+    requests::send_request(&SendRequest::EndHold)
 }
 
 /// The request of a node whose callers wait for later replies.

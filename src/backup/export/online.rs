@@ -57,7 +57,7 @@ pub(crate) async fn write_all(
 }
 
 /// Why even a complete export of this cluster may be wrong.
-pub(crate) async fn cluster_warning(target: &ShellTarget) -> Option<&'static str> {
+pub(crate) async fn cluster_doubt(target: &ShellTarget) -> Option<&'static str> {
     let request = TransferRequest::Backup(BackupRequest::Describe);
     let reply = TransferClient::new(target).send(&request).await;
     let Ok(TransferReply::Backup(BackupReply::Cluster(cluster))) = reply else {

@@ -276,6 +276,7 @@ impl PointRestore<'_> {
         plan.print(&self.options).map_err(unchanged)?;
         warn(SENDS_IN_DOUBT);
         let applied = async {
+            origin::announce(self.client, &self.point, cluster).await?;
             let (target, reader) = (self.client.target(), &self.reader);
             let mut importer = apply::apply(target, reader, &plan, &self.options, None).await?;
             self.handle_latecomers(&mut importer)
@@ -385,6 +386,7 @@ impl PointRestore<'_> {
             if self.options.scope == RestoreScope::RecoverMerge {
                 warn_of_merge(&plan, &id);
             }
+            origin::announce(client, &self.point, &cluster).await?;
             let mut importer =
                 apply::apply(client.target(), &self.reader, &plan, &self.options, epoch).await?;
             origin::end_pause(client, &mut importer, (&self.point, &cluster), false).await

@@ -42,6 +42,29 @@ pub(super) fn refusal(
     })
 }
 
+/// Whether the work of the point must be held. A point of a staging copy has the work of production
+/// too.
+fn has_foreign_work(point: &PointManifest, cluster: &ClusterDescription) -> bool {
+    point.cluster != cluster.cluster || point.has_held_work
+}
+
+/// Tells the cluster of such work before it arrives. Then each later point is known to have it,
+/// also if this restore never ends.
+pub(super) async fn announce(
+    client: &BackupClient,
+    point: &PointManifest,
+    cluster: &ClusterDescription,
+) -> Result<(), String> {
+    if cluster.can_hold && has_foreign_work(point, cluster) {
+        let request = BackupRequest::Restored {
+            from_cluster: None,
+            has_held_work: true,
+        };
+        client.request(request).await?;
+    }
+    Ok(())
+}
+
 /// Resumes the restored actors, or holds their work. Returns the notice for the latter.
 pub(super) async fn end_pause(
     client: &BackupClient,
@@ -50,8 +73,7 @@ pub(super) async fn end_pause(
     is_partial: bool,
 ) -> Result<Option<String>, String> {
     let is_other = point.cluster != cluster.cluster;
-    // A point of a staging copy has the work of production too.
-    let holds = is_other || point.has_held_work;
+    let holds = has_foreign_work(point, cluster);
     let held = if holds {
         importer.hold(cluster.can_hold).await?
     } else {

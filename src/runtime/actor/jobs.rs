@@ -123,6 +123,10 @@ impl Live {
                 let failed = self.backup.dead_letters().jobs();
                 table.keep(job, result, failed, Planted::NONE)?
             }
+            _ if self.backup.is_held() => {
+                let reason = "its actor is paused; see 'alarm list'".to_owned();
+                (JobReply::Wait(BLOCKED_POLL_MS, reason), None)
+            }
             _ => match self.why_job_waits(hosting, at, job) {
                 Some(reason) => (JobReply::Wait(BLOCKED_POLL_MS, reason), None),
                 None => {

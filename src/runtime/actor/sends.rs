@@ -72,7 +72,9 @@ impl Live {
                     true => SendChange::None,
                     false => SendChange::forget(forgotten),
                 })),
-            Some(SendRequest::Resume) => {
+            // An import that skips the line of a held actor also tries to resume it.
+            Some(SendRequest::Resume) if send_state.is_held => ending_import(false, None),
+            Some(SendRequest::Resume | SendRequest::EndHold) => {
                 this_node.transport.wake_courier(&instance.key, false);
                 let change = import_pause::resumption(&self.backup);
                 ending_import(change.is_some(), change)

@@ -122,7 +122,7 @@ impl BackupTracker {
         });
     }
 
-    /// Records the end of a restore, or that held work has resumed.
+    /// Records the beginning or the end of a restore, or that held work has resumed.
     pub(crate) fn set_restored(
         &mut self,
         from_cluster: Option<u64>,

@@ -161,6 +161,7 @@ fn requests_about_sends_are_read_and_written_as_recorded() {
         ("Resume", SendRequest::Resume),
         ("Forget", SendRequest::Forget(vec![mark_id()])),
         ("Hold", SendRequest::Hold),
+        ("EndHold", SendRequest::EndHold),
         (
             "Deliver: a deletion",
             SendRequest::Deliver(Delivery {

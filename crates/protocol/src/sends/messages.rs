@@ -29,12 +29,14 @@ pub enum SendRequest {
         /// The number of the mark.
         number: u64,
     },
-    /// End the pause of an imported actor.
+    /// End the pause of an imported actor, unless it is held.
     Resume,
     /// Forget these marks, since their sends are settled. The reply is empty.
     Forget(Vec<HighWaterMarkId>),
     /// End the import of an actor, but hold its work. Needs protocol level 3.
     Hold,
+    /// End the pause of a held actor. Needs protocol level 3.
+    EndHold,
 }
 
 /// See [`SendRequest::Collect`].

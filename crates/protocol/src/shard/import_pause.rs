@@ -19,9 +19,10 @@
 //! - *No line can be lost once an actor runs.* The first actor is resumed when all lines are
 //!   durable, and only if the cluster has lost nothing since the import began.
 //! - *A copy repeats no work.* A restore into another cluster *holds* each actor with timers, jobs
-//!   or sends, in place of resuming it. That work stays paused. All lines have arrived by then, so
-//!   sends may reach the actor, and its pages are archived. A page runs no code of the application.
-//!   Release 0.2.19 takes a held actor for a paused one.
+//!   or sends, in place of resuming it. That work stays paused until an operator ends the hold, and
+//!   so does new work. All lines have arrived by then, so sends may reach the actor, and its pages
+//!   are archived. A page runs no code of the application. Release 0.2.19 takes a held actor for a
+//!   paused one.
 //!
 //! This file only reads a backup.
 
@@ -136,7 +137,7 @@ mod tests {
         let (mut backup, _) = imported(&[500]);
         let change = hold(&backup).expect("it has a timer");
         assert!(snapshot::is_paused(&commit(&mut backup, change, 900)));
-        assert!(backup.send_state().is_some_and(|state| state.is_held));
+        assert!(backup.is_held());
         assert!(backup.due_timer(&requests::timer(500, 900)).is_none());
 
         resume(&mut backup, 900);

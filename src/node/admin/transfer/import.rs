@@ -186,8 +186,7 @@ impl Node {
 
     /// Resumes all actors that imports have left paused, and returns their number.
     pub(in crate::node::admin) async fn resume_imported(&self) -> Result<usize, CallError> {
-        let resume = |it: &ListedBackup| has_paused_work(it).then(call::resume);
-        let (count, failures) = self.ask_each(resume).await?;
+        let (count, failures) = self.ask_each(end_of_pause).await?;
         if let Some((_, error)) = failures.first_error {
             return Err(error);
         }
@@ -256,8 +255,14 @@ fn outcome(existed: Result<bool, Imported>) -> Imported {
     }
 }
 
-fn has_paused_work(listed: &ListedBackup) -> bool {
-    Backup::read(&listed.data, listed.ver).is_ok_and(|it| import_pause::resumption(&it).is_some())
+/// The request that starts the paused work of an actor. None if it has none.
+fn end_of_pause(listed: &ListedBackup) -> Option<Request> {
+    let backup = Backup::read(&listed.data, listed.ver).ok()?;
+    import_pause::resumption(&backup)?;
+    Some(match backup.is_held() {
+        true => call::end_hold(),
+        false => call::resume(),
+    })
 }
 
 /// Checks the size of an imported actor, and that the shell has paused its timers.

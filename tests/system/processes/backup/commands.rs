@@ -1,4 +1,4 @@
-//! The arguments of the `backup` commands, those that need no node, and the warnings of an export.
+//! The arguments of the `backup` commands, those that need no node, and the doubts of an export.
 
 use std::fs;
 
@@ -146,14 +146,22 @@ fn exports_reveal_an_incomplete_point_and_a_possible_loss() {
         .assert_stderr(1, "were unavailable at its restore point");
 
     bank.output("node forget d e --accept-loss");
-    let export = wait_for("the export is complete", || {
-        Some(bank.run("cluster export -")).filter(|export| export.code == Some(0))
-    });
-    export.assert_stderr(0, "warning: the cluster reports a possible loss");
+    export_after_loss(&bank).assert_stderr(1, "but the cluster reports a possible loss");
     bank.output("cluster accept-loss");
-    wait_for("the warning ends", || {
-        bank.run("cluster export -").stderr.is_empty().then_some(())
+    wait_for("the export succeeds", || {
+        (bank.run("cluster export -").code == Some(0)).then_some(())
     });
+}
+
+/// Waits for a complete export of a cluster that reports a possible loss.
+pub(super) fn export_after_loss(bank: &Accounts) -> Ended {
+    wait_for("the export is complete", || {
+        let export = bank.run("cluster export -");
+        export
+            .stderr
+            .contains("but the cluster reports")
+            .then_some(export)
+    })
 }
 
 #[test]

@@ -103,13 +103,11 @@ fn an_outage_and_a_possible_loss_give_marked_points_that_replace_no_good_one() {
     let survivor = bank.cluster.node("a");
     survivor.lines("forget d --accept-loss");
     survivor.lines("forget e --accept-loss");
-    wait_until("the cluster continues without the stores", || {
-        bank.run("cluster export -").code == Some(0)
-    });
+    let left = actor_lines(&super::commands::export_after_loss(&bank).stdout);
     bank.run(CREATE_AND_EXPIRE)
         .assert_stderr(1, "marked possible_loss");
     let point = bank.points("repo").pop().expect("a point");
-    assert_eq!(bank.export_point("repo", &point), bank.export());
+    assert_eq!(bank.export_point("repo", &point), left);
     assert_eq!(actor_lines(&bank.output("backup export repo -")), whole);
 }
 

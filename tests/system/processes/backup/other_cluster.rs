@@ -58,7 +58,14 @@ fn a_copy_holds_the_restored_work_until_one_command_starts_it() {
         assert_eq!(account(&staging, "job")["jobs"][0]["attempt"], attempt);
         staging.wait_for_alarm("import_paused", "unless this cluster is a copy");
     };
+    // Neither an import that skips an actor nor a new job ends the hold.
+    let seed = json!({"type": "account", "key": "card", "state": {"balance": 9, "text": ""}});
+    std::fs::write(staging.cluster.sandbox.path("seed"), seed.to_string()).expect("a file");
+    staging.output("cluster import seed");
+    staging.call("payer", json!("StartJob"));
     assert_held(100);
+    let jobs = staging.output("job list");
+    assert_eq!(jobs.matches("its actor is paused").count(), 2, "{jobs}");
     // These rows exceed an outbox, so their pages must be archived.
     for round in 1..=20 {
         let add = || staging.try_call("a", "card", &json!({"AddRows": 150})).ok();

@@ -200,12 +200,18 @@ fn an_abort_lets_a_partly_restored_cluster_serve() {
     let log = new.cluster.sandbox.log("killed");
     assert!(log.contains("the restore was interrupted"), "{log}");
     new.run("cluster export -")
-        .assert_stderr(0, "may mix restored actors with others");
+        .assert_stderr(1, "may mix restored actors with others");
     new.run("backup create repo")
         .assert_stderr(1, "is in restore mode");
     new.run("backup abort")
         .assert_stderr(0, "some actors may be restored and others not");
     assert_eq!(new.call("ann", json!({"Deposit": 1})), 1);
+
+    // The work of the other cluster stays paused through a restore of this one's own point.
+    new.output("backup create own");
+    new.call_each("k", 0..60, json!({"Deposit": 1}));
+    new.run("backup restore own --replace")
+        .assert_stderr(0, "are paused");
 }
 
 #[test]

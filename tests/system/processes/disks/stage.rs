@@ -418,7 +418,8 @@ impl Stage {
             let answer = node.ask(&format!("export {}", file.display()));
             let lines = fs::read_to_string(&file).ok()?;
             fs::remove_file(&file).expect("a file");
-            let is_complete = answer.starts_with("exported ");
+            // The command also fails if the cluster reports a possible loss.
+            let is_complete = answer.contains("exported ") && !answer.contains("is incomplete");
             is_complete.then(|| export_of(&lines).expect("each line is a player"))
         })
     }

@@ -379,7 +379,7 @@ impl Sends {
                 stream,
                 number,
             } => Some(send_state.query(&receiver, stream, number)),
-            SendRequest::Wake | SendRequest::Resume | SendRequest::Hold => {
+            SendRequest::Wake | SendRequest::Resume | SendRequest::Hold | SendRequest::EndHold => {
                 unreachable!("no courier asks for that")
             }
         }

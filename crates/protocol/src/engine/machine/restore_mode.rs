@@ -18,7 +18,7 @@ impl Engine {
             [SENDS, tail @ ..]
                 if matches!(
                     codec::read(tail),
-                    Ok(SendRequest::Resume | SendRequest::Hold)
+                    Ok(SendRequest::Resume | SendRequest::Hold | SendRequest::EndHold)
                 ) =>
             {
                 None

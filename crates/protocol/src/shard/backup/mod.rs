@@ -36,7 +36,7 @@ use crate::defect::{Defect, Planted};
 use crate::engine::Request;
 use crate::history::StoredHistory;
 use crate::jobs::{JobChange, JobTable};
-use crate::later_replies::{LaterChange, LaterTable, ReplyTicket};
+use crate::later_replies::{LaterChange, LaterTable, ReplyTicket, abandonment_mark};
 use crate::limit::LimitError;
 use crate::sends::{QueuedSend, SendChange, SendState};
 use crate::shard::requests;
@@ -402,9 +402,11 @@ impl Backup {
     /// Renews the client id of a [duplicate](Self::screen): see `dedup/old_ids.rs`. Returns the new
     /// version of the backup, if that was due and the backup has capacity.
     pub fn renew_id(&mut self, request: &Request) -> Option<Blob> {
-        if !self.dedup.renew(request.ids().once?) {
+        let once = request.ids().once?;
+        if !self.dedup.renew(once) {
             return None;
         }
+        self.dedup.renew(abandonment_mark(once));
         let data = self.encode(&self.dedup).ok()?;
         self.has_unversioned_requests = false;
         self.ver += 1;
@@ -425,6 +427,11 @@ impl Backup {
     /// Whether an import has paused the actor: see `import_pause.rs`.
     pub fn is_paused(&self) -> bool {
         self.send_state().is_some_and(|it| it.is_paused)
+    }
+
+    /// Whether only an operator can end that pause.
+    pub fn is_held(&self) -> bool {
+        self.send_state().is_some_and(|it| it.is_held)
     }
 
     /// The jobs.
