@@ -109,7 +109,7 @@ pub enum CallError {
     )]
     Lost,
     /// The method has run, but its [later reply](crate::Context::later) will not come. Its deadline
-    /// has passed, the actor was deleted or restored, or the actor has forgotten the reply. The
+    /// has passed, the actor was deleted, the cluster was restored, or the reply is forgotten. The
     /// work that the method began may or may not have ended, and a retry cannot tell.
     #[error(
         "the method has run, but its later reply has expired or was evicted, or its actor was deleted: the outcome is unknown; read the actor to learn it, since a retry cannot tell"

@@ -140,7 +140,8 @@ impl<T: Serialize> Pending<T> {
     /// yourself. Over HTTP it has its usual status, and the outcome `done`.
     ///
     /// The replies of one handler may have 2 MiB together. A reply waits for its caller until the
-    /// deadline, unless later ones need its space.
+    /// deadline, unless later ones need its space. A deleted actor keeps it for five minutes, like
+    /// the ids of its calls.
     ///
     /// # Errors
     /// The handle belongs to another actor, or the reply cannot be serialized.

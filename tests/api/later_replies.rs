@@ -345,3 +345,23 @@ fn each_simulated_bid_runs_once_and_gets_the_decision_of_its_purse() {
         Ok(())
     });
 }
+
+#[test]
+fn an_abandoned_call_stays_abandoned_for_as_long_as_its_retries_renew_its_id() {
+    let simulation = Simulation::new().register(Auction::actor());
+    simulation.run(0..1, async |sim| {
+        sim.settle().await;
+        let auction = sim.actor::<Auction>("lamp");
+        for round in 0..20_u64 {
+            let retry = auction.winner(50).with_id("first").await;
+            assert_eq!(retry, Err(CallError::Abandoned), "round {round}");
+            for number in 0..40_u64 {
+                let other = auction.close("ann".into()).with_id((round, number));
+                other.await?.expect("no refusal");
+            }
+            sim.sleep(Duration::from_secs(55)).await;
+        }
+        assert_eq!(runs(&auction).await, 1);
+        Ok(())
+    });
+}

@@ -220,14 +220,19 @@ pub fn replies(snapshot: &[u8]) -> impl Iterator<Item = (RequestId, &[u8])> {
     dedup::replies(&snapshot[entries])
 }
 
-/// The ids of the later replies in a serialized [`Snapshot`] that are given.
-pub fn given_replies(snapshot: &[u8]) -> impl Iterator<Item = RequestId> {
+/// The later replies in a serialized [`Snapshot`].
+pub(crate) fn later_replies(snapshot: &[u8]) -> LaterTable {
     let peek = || {
         let mut remaining = from_dead_letters(snapshot)?;
         skip_list(&mut remaining)?;
         codec::take::<LaterTable>(&mut remaining).ok()
     };
-    let replies = peek().unwrap_or_default().0.into_iter();
+    peek().unwrap_or_default()
+}
+
+/// The ids of the later replies in a serialized [`Snapshot`] that are given.
+pub fn given_replies(snapshot: &[u8]) -> impl Iterator<Item = RequestId> {
+    let replies = later_replies(snapshot).0.into_iter();
     replies.filter_map(|reply| reply.is_given.then(|| reply.main_id()))
 }
 

@@ -229,7 +229,7 @@ impl MailboxAdmission<'_> {
         let window = snapshot::split_at_window(&self.own.data).map(|[_, window, _]| window);
         let window = DedupWindow::borrowed(window.unwrap_or_default());
         let known = window.lookup(ids, planted);
-        let Some(once) = ids.once.map(<[u8; 16]>::from) else {
+        let Some(once) = ids.once else {
             // A retransmission may have overtaken this request, and left no reply in the cache.
             return (known != DedupResult::New).then_some(MailboxDecision::Admit);
         };
@@ -238,9 +238,11 @@ impl MailboxAdmission<'_> {
             DedupResult::Replied(_) => true,
             DedupResult::Forgotten => window.has_failed(ids).is_some(),
         };
-        if is_finished {
+        // The id of a later reply may have left the window.
+        if is_finished || snapshot::later_replies(&self.own.data).find(once).is_some() {
             return Some(MailboxDecision::AdmitDuplicate);
         }
+        let once = <[u8; 16]>::from(once);
         let is_pending = self.load.is_some_and(|load| load.has_direct(request))
             || self
                 .queued()
@@ -261,10 +263,11 @@ mod tests {
 
     use super::*;
     use crate::codec;
-    use crate::dedup::DEDUP_WINDOW_LEN;
+    use crate::dedup::{DEDUP_WINDOW_LEN, IdDetails};
     use crate::defect::breaks;
     use crate::engine::tests::*;
     use crate::engine::{Engine, MailboxReport, Ran};
+    use crate::later_replies::{LaterTable, ReplyTicket, StoredClientId, StoredLater};
     use crate::snapshot::Snapshot;
     use crate::types::Epoch;
 
@@ -334,23 +337,51 @@ mod tests {
         }
     }
 
-    #[test]
-    fn a_late_first_transmission_of_an_executed_request_is_not_refused() {
+    /// Like [`busy_owner`], after request 1 has made this version.
+    fn busy_owner_with(snapshot: &Snapshot) -> Fixture {
         let mut shard = busy_owner();
-        let mut snapshot = Snapshot::default();
-        snapshot
-            .dedup
-            .remember(request(1).ids(), b"", DEDUP_WINDOW_LEN);
         let mut written = Vec::new();
-        codec::write(&snapshot, &mut written).expect("it is serializable");
+        codec::write(snapshot, &mut written).expect("it is serializable");
         shard.ran_with(Ran::Done {
             reply: data(""),
             data: Some(written.into()),
         });
         shard.acked("b@h", 1);
         shard.ask(2, request(2));
+        shard
+    }
+
+    #[test]
+    fn a_late_first_transmission_of_an_executed_request_is_not_refused() {
+        let mut snapshot = Snapshot::default();
+        snapshot
+            .dedup
+            .remember(request(1).ids(), b"", DEDUP_WINDOW_LEN);
+        let mut shard = busy_owner_with(&snapshot);
         assert_eq!(runs(&shard.hear("c@h", shard.forward(5, request(1)))), 1);
         assert_eq!(runs(&shard.hear("c@h", shard.forward(6, request(3)))), 0);
+    }
+
+    #[test]
+    fn the_retry_of_a_call_with_a_later_reply_is_not_refused() {
+        let with_id = |id| Request {
+            payload: data(id),
+            once: true,
+            ..Request::default()
+        };
+        let retry = with_id("the id of a call");
+        let mut pending = StoredLater::new(ReplyTicket(1), u64::MAX, "", data(""));
+        pending.client = retry.ids().once.map(|id| StoredClientId {
+            id,
+            details: IdDetails::default(),
+            call_hash: retry.call_hash,
+        });
+        let mut shard = busy_owner_with(&Snapshot {
+            later_replies: LaterTable(vec![pending]),
+            ..Snapshot::default()
+        });
+        assert_eq!(runs(&shard.ask(3, with_id("the id of another"))), 0);
+        assert_eq!(runs(&shard.ask(4, retry)), 1);
     }
 
     #[test]
