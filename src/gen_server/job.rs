@@ -202,6 +202,11 @@ impl<G: GenServer> Context<G> {
         self.job_names = staying.map(|job| job.name.clone()).collect();
     }
 
+    /// How many changes of the jobs have been made so far.
+    pub(crate) fn job_change_count(&self) -> usize {
+        lock(&self.jobs).len()
+    }
+
     /// Takes the changes that the handler has made to the jobs.
     pub(crate) fn take_jobs(&mut self) -> Vec<JobChange> {
         std::mem::take(self.jobs.get_mut().unwrap_or_else(PoisonError::into_inner))

@@ -690,7 +690,8 @@ impl<G: GenServer> Context<G> {
     }
 
     /// Deletes this actor with its state, its jobs, its events, its tables and all backups, if the
-    /// handler succeeds. The next call begins with [`init`](GenServer::init).
+    /// handler succeeds. The next call begins with [`init`](GenServer::init). A handler that also
+    /// starts a job fails, since that job would never run.
     pub fn delete(&self) {
         self.deletes.store(true, Relaxed);
     }

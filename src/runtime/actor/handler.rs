@@ -14,8 +14,9 @@ use crate::error::CallError;
 use crate::gen_server::table::session::TableSession;
 use crate::gen_server::{BoxError, Context, GenServer, HandlerTime, read_call, read_client_call};
 use crate::protocol::blob::Blob;
+use crate::protocol::defect::Planted;
 use crate::protocol::history::HistoryEdit;
-use crate::protocol::jobs::JobChange;
+use crate::protocol::jobs::{JobChange, JobTable};
 use crate::protocol::later_replies::LaterChange;
 use crate::protocol::sends::{Delivery, QueuedSend, SendChange};
 use crate::protocol::shard::{Backup, BackupChange, Cast, StateChange, TimerChange};
@@ -126,6 +127,7 @@ impl Live {
         if !backup.tables().is_empty() {
             cx.tables = tables::begin(backup, instance, this_node).into();
         }
+        let mut jobs_of_init = 0;
         let decoded = match (&mut *state, backup.state()) {
             (Some(state), _) => state,
             (None, None) => {
@@ -134,6 +136,7 @@ impl Live {
                     .suspensions
                     .track(names, &instance.key, encoded, init);
                 let value = init.await.map_err(|error| failed(&cx, instance, &error))?;
+                jobs_of_init = cx.job_change_count();
                 let rewritten = None;
                 state.insert(Box::new(DecodedState { rewritten, value }))
             }
@@ -214,6 +217,9 @@ impl Live {
             later_replies,
             deletes: cx.deletes(),
         };
+        if output.deletes && !call::is_refusal(&output.reply) {
+            check_no_job_starts(&output.jobs[jobs_of_init..])?;
+        }
         let at = (instance, this_node);
         let mut done = self.changes_of(hosting, at, mode, delivery, job_end, output);
         if mode.contains(CallMode::MARKS_SHARED)
@@ -412,6 +418,17 @@ pub(super) fn without_change(
             outbox::of_handler(backup, instance, this_node, Vec::new(), delivery)?;
     }
     Ok(done)
+}
+
+/// Checks the changes that a handler has made to the jobs of an actor that it deletes.
+fn check_no_job_starts(changes: &[JobChange]) -> Result<(), CallError> {
+    let started = JobTable::default().after(changes, Planted::NONE);
+    if started.0.is_empty() {
+        return Ok(());
+    }
+    let reason = "the handler has started a job and deleted its actor, so the job would never run; \
+        delete the actor in the method that gets the job's result";
+    Err(CallError::Invalid(reason.to_owned()))
 }
 
 /// Whether another node may have accepted an argument that this release does not know.

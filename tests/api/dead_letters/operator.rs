@@ -96,6 +96,20 @@ async fn setting_cancelling_and_deleting_discard_dead_letters() -> Res {
 }
 
 #[tokio::test]
+async fn a_handler_cannot_start_a_job_that_its_deletion_would_drop() -> Res {
+    let (node, outside) = solo(Database::Works).await?;
+    let ann = shop(&node, "ann");
+    ann.begin(vec![Work::Pad]).await?;
+    let dropped = ann.begin(vec![Work::Charge(100), Work::Delete]).await;
+    assert!(matches!(dropped, Err(CallError::Invalid(_))), "{dropped:?}");
+    assert!(ann.state().await?.is_some());
+    ann.begin(vec![Work::Charge(100), Work::CancelCharge, Work::Delete])
+        .await?;
+    assert!(ann.state().await?.is_none() && outside.charges().is_empty());
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_periodic_timer_has_one_dead_letter_until_a_tick_succeeds() -> Res {
     let (node, outside) = solo(Database::Fails).await?;
     shop(&node, "ann").begin(vec![Work::Every(100)]).await?;
