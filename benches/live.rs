@@ -115,7 +115,8 @@ async fn serve(node: Node) -> Res<SocketAddr> {
         let user = user.and_then(|name| name.to_str().ok());
         user.map(Grant::to).ok_or(Denial::Unauthenticated)
     };
-    let api = TypedApi::new("").expose::<Board>().authorize(authorize);
+    let api = TypedApi::new("").expose::<Board>().expose_subscriptions();
+    let api = api.authorize(authorize);
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let addr = listener.local_addr()?;
     let router = Router::new().fallback_service(api.service(&node));

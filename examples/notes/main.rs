@@ -37,6 +37,7 @@ fn api() -> TypedApi {
         .expose_state::<Notebook>()
         .expose_events::<Notebook>()
         .expose_deletion::<Notebook>()
+        .expose_subscriptions()
         .authorize(authorize)
         .amend_openapi(|document| document["info"]["title"] = "Notes".into())
 }

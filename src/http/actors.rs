@@ -235,10 +235,11 @@ impl ActorsApi {
         &self,
         (kind, key): (&str, &str),
         id: Option<CallId>,
+        by: Privilege,
     ) -> Result<Response, Problem> {
         // A client that has used this id for a call must not get the reply of that call.
         let id = id.map(|id| CallId::from(("delete", id)));
-        match self.exposed(kind, id)?.delete(self.at(key, id)).await? {
+        match self.exposed(kind, id)?.delete(self.at(key, id), by).await? {
             true => Ok(StatusCode::NO_CONTENT.into_response()),
             false => Err(no_actor(kind, key)),
         }
@@ -414,7 +415,8 @@ async fn delete(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     s.check_query(&uri, &[])?;
-    s.delete((&of.server_type, &of.server_key), id_of(&headers)?)
+    let id = id_of(&headers)?;
+    s.delete((&of.server_type, &of.server_key), id, Privilege::Client)
         .await
 }
 

@@ -72,7 +72,7 @@ pub(super) trait Exposed: Send + Sync {
     ) -> Result<ApiFuture<'static, EncodedReply>, Problem>;
     fn cast(&self, at: Address<'_>, call: Value) -> Result<(), Problem>;
     fn follow(&self, at: Address<'_>, call: UntypedCall) -> Result<FollowedReplies, Problem>;
-    fn delete<'a>(&'a self, at: Address<'a>) -> ApiFuture<'a, bool>;
+    fn delete<'a>(&'a self, at: Address<'a>, by: Privilege) -> ApiFuture<'a, bool>;
     fn whereis<'a>(&'a self, at: Address<'a>) -> ApiFuture<'a, Option<Whereis>>;
     /// Waits for a later version than `since`, and returns it.
     fn changed<'a>(
@@ -222,7 +222,7 @@ impl<G: GenServer> Exposed for ExposedType<G> {
         Ok(untyped::follow(self.actor(at), call)?)
     }
 
-    fn delete<'a>(&'a self, at: Address<'a>) -> ApiFuture<'a, bool> {
+    fn delete<'a>(&'a self, at: Address<'a>, by: Privilege) -> ApiFuture<'a, bool> {
         Box::pin(async move {
             let actor = self.writable_actor(at)?;
             if untyped::is_restricted::<G>() && !matches!(self.exposure, Exposure::Typed { .. }) {
@@ -231,7 +231,7 @@ impl<G: GenServer> Exposed for ExposedType<G> {
                     G::NAME
                 )));
             }
-            Ok(actor.delete().await?)
+            Ok(untyped::delete(actor, by).await?)
         })
     }
 

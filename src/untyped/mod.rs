@@ -196,7 +196,7 @@ impl CallCheck {
             actor.kind = RequestKind::Read;
         }
         if by == Privilege::Anonymous {
-            call_hash = Some(CallHash::new(rand::random(), rand::random()));
+            call_hash = Some(unique_hash());
         }
         if let Some(call_hash) = call_hash {
             actor.set_call_hash(call_hash);
@@ -303,6 +303,20 @@ pub async fn call<G: GenServer>(
         IdComparison::Tolerant,
     );
     reply.await?.read().map_err(Unanswered::Call)
+}
+
+/// A hash that makes each later try with the same id count as another call.
+fn unique_hash() -> CallHash {
+    CallHash::new(rand::random(), rand::random())
+}
+
+/// [Deletes](Server::delete) an actor.
+#[cfg(feature = "http")]
+pub async fn delete<G: GenServer>(mut actor: Server<G>, by: Privilege) -> Result<bool, CallError> {
+    if by == Privilege::Anonymous {
+        actor.raw.set_call_hash(unique_hash());
+    }
+    actor.delete().await
 }
 
 /// [Casts](Server::cast) a public call.

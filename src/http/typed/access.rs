@@ -154,8 +154,8 @@ impl Grant {
     }
 
     /// Allows the request without a name. Anonymous clients share their idempotency keys, so none
-    /// gets a stored reply: a call with a key that was used before gets the status 422, and is not
-    /// executed. A deletion ignores its key.
+    /// gets a stored reply: a call or a deletion with a key that was used before gets the status
+    /// 422, and is not executed.
     pub fn anonymous() -> Self {
         Self {
             caller: None,

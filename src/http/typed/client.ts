@@ -315,7 +315,7 @@ async function call(
     const { response, text, problem } = await tryOnce(client, path, init);
     const version = response?.headers.get('Actor-Version') ?? undefined;
     if (!problem || problem.code === 'no_server' && route.ifAbsent !== undefined) {
-      if (version || !route.isRead) connection.dropValuesBefore(route.actor, version);
+      connection.dropValuesBefore(route.actor, version);
       return problem ? route.ifAbsent : text ? parse(text) : true;
     }
     mayBeApplied ||= isInDoubt(problem, response);

@@ -99,6 +99,7 @@ pub struct TypedApi {
     limits: ApiLimits,
     rules: CallRules,
     is_strict: bool,
+    has_subscriptions: bool,
     #[cfg(feature = "openapi")]
     amendments: Vec<openapi::Amendment>,
 }
@@ -115,6 +116,7 @@ impl TypedApi {
             limits: ApiLimits::default(),
             rules: CallRules::default(),
             is_strict: false,
+            has_subscriptions: false,
             #[cfg(feature = "openapi")]
             amendments: Vec::new(),
         }
@@ -186,6 +188,30 @@ impl TypedApi {
     /// Adds `DELETE TYPE/KEY`.
     pub fn expose_deletion<A: ActorType<Actor: HasInterface>>(self) -> Self {
         self.with::<A>(|it| it.has_deletion = true)
+    }
+
+    /// Adds `POST /-/subscriptions`, by which the TypeScript client follows many streams on one
+    /// connection. Its body lists their paths and queries below the API's path. The arguments of a
+    /// read may be JSON instead:
+    ///
+    /// ```json
+    /// [{"path": "/room/lobby/-/events?after=0"}, {"path": "/room/lobby/users", "arguments": {}}]
+    /// ```
+    ///
+    /// - Each subscription is authorized and counted like the `GET` of its path, with the headers
+    ///   and extensions of this request. Your layers and proxies see only this request, so a rule
+    ///   for a path belongs in the [authorization function](Self::authorize).
+    /// - The response has the server-sent events of all. Each name begins with the index of its
+    ///   subscription, as in `0/message` or `1/reply`.
+    /// - The last event of a subscription is `end`. If it has failed, a `problem` comes before.
+    /// - The `id` of an event is its position. That of a value is a version which the value
+    ///   includes, as a text that sorts by age. `unchanged` gives the last value a later one.
+    /// - A call or a read of the state with `Accept: application/json; with=version` gets a version
+    ///   that includes it, in the header `Actor-Version`, unless that takes long. With the
+    ///   parameter `only=read`, the `POST` of a read is restricted like its `GET`.
+    pub fn expose_subscriptions(mut self) -> Self {
+        self.has_subscriptions = true;
+        self
     }
 
     /// Sets the function that allows or denies each request. It runs before the body is read, and
@@ -331,27 +357,6 @@ impl TypedApi {
     }
 
     /// Builds the service, which your router must nest. Like any handle, it keeps the node running.
-    ///
-    /// # Subscriptions
-    ///
-    /// The service also has `POST /-/subscriptions`, by which the TypeScript client follows many
-    /// streams on one connection. Its body lists their paths and queries below the API's path. The
-    /// arguments of a read may be JSON instead:
-    ///
-    /// ```json
-    /// [{"path": "/room/lobby/-/events?after=0"}, {"path": "/room/lobby/users", "arguments": {}}]
-    /// ```
-    ///
-    /// - Each subscription is authorized and counted like the `GET` of its path, with the headers
-    ///   and extensions of this request. Your layers see only this request.
-    /// - The response has the server-sent events of all. Each name begins with the index of its
-    ///   subscription, as in `0/message` or `1/reply`.
-    /// - The last event of a subscription is `end`. If it has failed, a `problem` comes before.
-    /// - The `id` of an event is its position. That of a value is a version which the value
-    ///   includes, as a text that sorts by age. `unchanged` gives the last value a later one.
-    /// - A call with `Accept: application/json; with=version` gets a version that includes it, in
-    ///   the header `Actor-Version`, unless that takes long. With the parameter `only=read`, the
-    ///   `POST` of a read is restricted like its `GET`.
     pub fn service(self, node: &Node) -> Service {
         let mut exposed = ExposedTypes::default();
         for routes in self.types.values() {
@@ -364,6 +369,7 @@ impl TypedApi {
             policy: self.policy,
             challenge: self.challenge,
             is_strict: self.is_strict,
+            has_subscriptions: self.has_subscriptions,
             authorizations: self.limits.requests(node),
             limits: RequestLimits::new(node, &self.limits),
         }))

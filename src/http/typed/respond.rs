@@ -60,6 +60,7 @@ pub(super) struct TypedResponder {
     /// Replaces the default value of `WWW-Authenticate`.
     pub(super) challenge: Option<HeaderValue>,
     pub(super) is_strict: bool,
+    pub(super) has_subscriptions: bool,
     pub(super) limits: RequestLimits,
     /// The limit on the authorization functions that run at once.
     pub(super) authorizations: SharedLimit,
@@ -76,6 +77,9 @@ impl ApiResponder for Arc<TypedResponder> {
         let mut admitted = None;
         let response = async {
             if subscriptions::is_requested_by(&request) {
+                if !self.has_subscriptions {
+                    return Err(subscriptions::not_exposed());
+                }
                 let api = Self::clone(self);
                 let open = move |request, it| Self::clone(&api).subscribe(request, it);
                 let response;
@@ -235,7 +239,12 @@ impl TypedResponder {
                 Ok(sse::respond(frames.await?))
             }
             TypedOperation::State => {
-                Box::pin(actors.read(of, actors.wants_committed(&request.uri)?)).await
+                let is_committed = actors.wants_committed(&request.uri)?;
+                let mut response = Box::pin(actors.read(of, is_committed)).await?;
+                if wants_version(request) {
+                    Box::pin(self.add_version(&endpoint, &mut response)).await;
+                }
+                Ok(response)
             }
             TypedOperation::History(events) => {
                 (events.page)(self.event_read(endpoint, grant, request)).await
@@ -243,9 +252,13 @@ impl TypedResponder {
             TypedOperation::List(ref wanted) => Box::pin(actors.list(of.0, wanted)).await,
             TypedOperation::Delete => {
                 actors.check_query(&request.uri, &[])?;
-                let id = scoped_id(&grant, request)?;
-                let id = id.filter(|_| self.privilege(&grant) == Privilege::Client);
-                Box::pin(actors.delete(of, id)).await
+                let (id, by) = (scoped_id(&grant, request)?, self.privilege(&grant));
+                match Box::pin(actors.delete(of, id, by)).await {
+                    Err(problem) if is_anonymous_retry(&problem, id, by) => {
+                        Err(anonymous_key_reused())
+                    }
+                    deleted => deleted,
+                }
             }
         }
     }
@@ -309,14 +322,13 @@ impl TypedResponder {
         let by = self.privilege(grant);
         let reply = self.actors.types.get(endpoint.kind)?.call(at, call, by)?;
         memory.release_values();
-        let reply = reply.await;
-        if by == Privilege::Anonymous
-            && id.is_some()
-            && reply.as_ref().is_err_and(Problem::is_id_used)
-        {
-            return Err(anonymous_key_reused());
-        }
-        let wants_version = reply.is_ok() && accepts_with(&request.headers, "with=version");
+        let reply = match reply.await {
+            Err(problem) if is_anonymous_retry(&problem, id, by) => {
+                return Err(anonymous_key_reused());
+            }
+            reply => reply,
+        };
+        let wants_version = reply.is_ok() && wants_version(request);
         let response = reply.and_then(|reply| method.format.respond(&reply)?.map(json_response));
         // The problem becomes a response here, so it is concealed first.
         let response = response.map_err(|problem| {
@@ -452,6 +464,15 @@ impl TypedResponder {
             _ => Privilege::Client,
         }
     }
+}
+
+fn wants_version(request: &Parts) -> bool {
+    accepts_with(&request.headers, "with=version")
+}
+
+/// Whether an anonymous request has failed because an earlier one had its id.
+fn is_anonymous_retry(problem: &Problem, id: Option<CallId>, by: Privilege) -> bool {
+    by == Privilege::Anonymous && id.is_some() && problem.is_id_used()
 }
 
 /// The id of a call or a deletion. That of one caller differs from those of all others, and from

@@ -1,4 +1,5 @@
-//! Many streams on one connection. `TypedApi::service` documents the request and its events.
+//! Many streams on one connection. `TypedApi::expose_subscriptions` documents the request and its
+//! events.
 //!
 //! Each subscription is opened like the `GET` of its own stream, and runs in a task of its own. So
 //! it holds at most one frame. If the client stops reading, each task still finishes the step that
@@ -63,6 +64,11 @@ impl UngrantedSubscription {
 
 pub(super) fn is_requested_by(request: &Parts) -> bool {
     request.method == Method::POST && request.uri.path() == PATH
+}
+
+pub(super) fn not_exposed() -> Problem {
+    let detail = "this API has no subscriptions; add them with TypedApi::expose_subscriptions";
+    Problem::new(StatusCode::NOT_FOUND, "no_route", detail)
 }
 
 /// Responds with the events of all subscriptions in the body, once one of them is granted, or none

@@ -237,7 +237,7 @@ fn only_the_function_names_the_caller() {
 }
 
 #[test]
-fn an_anonymous_call_runs_once_and_gets_no_stored_reply() {
+fn an_anonymous_call_or_deletion_runs_once_and_gets_no_stored_reply() {
     let site = Site::start(everything().authorize(async |_| Ok(Grant::anonymous())));
     let deposit = request(None, r#"POST /wallet/a/deposit {"cents":5}"#);
     let with_key = |key| site.answer(&deposit.clone().header("idempotency-key", key));
@@ -245,7 +245,10 @@ fn an_anonymous_call_runs_once_and_gets_no_stored_reply() {
     problem(with_key("7"), (422, "key_reused", "unknown"));
     assert_eq!(with_key("8"), (200, json!(10)));
     let delete = request(None, "DELETE /wallet/a").header("idempotency-key", "7");
-    assert_eq!([(); 2].map(|()| site.send(&delete).status), [204, 404]);
+    assert_eq!(site.send(&delete).status, 204);
+    assert_eq!(with_key("9"), (200, json!(5)));
+    problem(site.answer(&delete), (422, "key_reused", "unknown"));
+    assert_eq!(with_key("10"), (200, json!(10)));
 }
 
 #[test]

@@ -200,6 +200,7 @@ fn everything() -> TypedApi {
         .expose_deletion::<Wallet>()
         .expose::<Door>()
         .expose::<Account>()
+        .expose_subscriptions()
 }
 
 /// The user that the header `x-user` names.

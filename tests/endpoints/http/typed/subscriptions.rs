@@ -105,6 +105,18 @@ fn each_subscription_is_authorized_like_its_own_stream_and_fails_alone() {
 }
 
 #[test]
+fn no_subscription_passes_the_layers_of_an_api_that_has_not_exposed_them() {
+    let site = Site::start(TypedApi::new("/actors").expose::<Wallet>().allow_all());
+    let wanted = paths(&["/wallet/ann/balance"]);
+    let (status, problem) = site.ask(&format!("POST /-/subscriptions {wanted}"));
+    assert_eq!(status, 404);
+    assert!(
+        problem.to_string().contains("expose_subscriptions"),
+        "{problem}"
+    );
+}
+
+#[test]
 fn each_subscription_counts_as_a_stream_and_expires_by_itself() {
     let brief = async |access: Access| {
         let seconds = if access.key() == Some("brief") {
@@ -224,9 +236,15 @@ impl Board {
 /// Three nodes with a board, and a stream on each for each of twenty users.
 fn followed_board(method: &str) -> (ThreeSites, Vec<(String, Subscriptions)>) {
     let hosting = |config| register(steady(config)).register(Board::actor());
-    let sites = ThreeSites::start(hosting, |_| TypedApi::new("/actors").expose::<Board>());
+    let sites = ThreeSites::start(hosting, |_| {
+        TypedApi::new("/actors")
+            .expose::<Board>()
+            .expose_subscriptions()
+    });
     let addrs = [0, 1, 2].map(|node| {
-        let api = TypedApi::new("/actors").expose::<Board>();
+        let api = TypedApi::new("/actors")
+            .expose::<Board>()
+            .expose_subscriptions();
         let service = api.authorize(any_user).service(&sites.cluster.node(node));
         serve(
             &sites.runtime,

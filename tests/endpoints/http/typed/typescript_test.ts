@@ -276,8 +276,9 @@ test('a store that was denied tries again for its next listener', async () => {
   stops.forEach((stop) => stop());
 });
 
-for (const hasVersions of [true, false]) {
-  test(`a late value from before the user's call is dropped, versions: ${hasVersions}`, async () => {
+for (const [isRead, hasVersions] of [[false, true], [false, false], [true, true], [true, false]]) {
+  const key = `${isRead ? 'read' : 'change'} ${hasVersions ? 'with' : 'without'} a version`;
+  test(`a late value from before the user's ${key} is dropped`, async () => {
     let [gate, waiting] = [Promise.resolve(), 0];
     const wallet = apiWith(async (url, init) => {
       if (!hasVersions) init.headers.delete('Accept');
@@ -291,15 +292,16 @@ for (const hasVersions of [true, false]) {
         },
       });
       return new Response(response.body?.pipeThrough(delayed), response);
-    }).wallet(`late ${hasVersions}`);
+    }).wallet(key);
     const seen: unknown[] = [];
     const stop = wallet.balance.follow((cents) => seen.push(cents));
     await until(() => seen.length === 1);
     let open = (): void => {};
     [gate, waiting] = [new Promise((resolve) => open = resolve), 0];
-    await apiWith().wallet(`late ${hasVersions}`).deposit({ cents: 1 });
+    await apiWith().wallet(key).deposit({ cents: 1 });
     await until(() => waiting > 0);
-    await wallet.deposit({ cents: 10 });
+    await (isRead ? apiWith().wallet(key) : wallet).deposit({ cents: 10 });
+    if (isRead) await wallet.$state();
     open();
     await until(() => seen.includes(11));
     equal(seen, [0, 11]);
