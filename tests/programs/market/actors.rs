@@ -8,6 +8,8 @@
 //!   remind  ──▶ a timer ────────────────────────────┼──▶ a send to a book ──▶ a row of its table
 //!   charge  ──▶ a job ──────────────────────────────┘
 //! ```
+//!
+//! `pay` replies only with its result. A closed book turns its orders into dead letters.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::{Duration, UNIX_EPOCH};
@@ -15,21 +17,21 @@ use std::time::{Duration, UNIX_EPOCH};
 use axum::Router;
 use serde::{Deserialize, Serialize};
 use statekeeper::app::App;
-use statekeeper::http::TypedApi;
+use statekeeper::http::{Access, Denial, Grant, TypedApi};
 use statekeeper::{
-    BoxError, Context, JobContext, JobFailure, Retention, SendResult, StoredValue, Table,
-    TableIndex,
+    BoxError, Context, JobContext, JobFailure, Later, Pending, Retention, SendResult, StoredValue,
+    Table, TableIndex,
 };
 
-use super::RELEASE;
+use super::{SCHEMA, Settings};
 
 /// How many stored units are one euro.
-const EURO: i64 = if RELEASE == 0 { 1 } else { 100 };
+const EURO: i64 = if SCHEMA == 0 { 1 } else { 100 };
 
 /// A book removes its oldest row at this number, so that the data stops growing.
 const ROWS_MAX: usize = 1_000;
 
-const ORDERS: Table<u64, Order> = Table::new("orders").version(RELEASE, |_, stored| {
+const ORDERS: Table<u64, Order> = Table::new("orders").version(SCHEMA, |_, stored| {
     let mut order: Order = stored.read()?;
     order.amount *= EURO;
     Ok(order)
@@ -52,6 +54,7 @@ struct Account {
     balance: i64,
     /// The number of its operations, and so of its events.
     count: u64,
+    settings: Settings,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -65,12 +68,13 @@ struct Statement {
     count: u64,
     euros: i64,
     profile_hash: u64,
+    tag: Option<u64>,
 }
 
 /// Each operation replies with its number.
 #[statekeeper::actor(name = "account", event = Entry)]
 impl Account {
-    const VERSION: u32 = RELEASE;
+    const VERSION: u32 = SCHEMA;
     const RETENTION: Retention = Retention::UNLIMITED.count(400);
 
     fn migrate(_: u32, stored: StoredValue<'_>) -> Result<Self, BoxError> {
@@ -90,7 +94,13 @@ impl Account {
             count: self.count,
             euros: self.balance / EURO,
             profile_hash: BuildHasherDefault::<DefaultHasher>::new().hash_one(&self.profile),
+            tag: self.settings.tag(),
         }
+    }
+
+    #[public]
+    fn tag(&mut self, tag: u64) {
+        self.settings.set_tag(tag);
     }
 
     #[helper]
@@ -110,11 +120,18 @@ impl Account {
     }
 
     #[public]
-    fn pay(&mut self, cx: &Context<Self>, ticket: Ticket, payee: String) -> Result<u64, BoxError> {
+    fn pay(
+        &mut self,
+        cx: &Context<Self>,
+        ticket: Ticket,
+        payee: String,
+    ) -> Result<Later<u64>, BoxError> {
         self.balance -= ticket.euros * EURO;
+        let number = self.record(cx, &ticket)?;
+        let (later, pending) = cx.later_within(Duration::from_hours(1));
         let credit = cx.actor::<Self>(&payee).credit(ticket.euros);
-        credit.send_with_result(cx, |result| cx.me().paid(ticket.clone(), result))?;
-        self.record(cx, &ticket)
+        credit.send_with_result(cx, |result| cx.me().paid(ticket, pending, number, result))?;
+        Ok(later)
     }
 
     fn credit(&mut self, euros: i64) -> Result<(), String> {
@@ -129,8 +146,11 @@ impl Account {
         &mut self,
         cx: &Context<Self>,
         ticket: Ticket,
+        pending: Pending<u64>,
+        number: u64,
         result: SendResult<Result<(), String>>,
     ) -> Result<(), BoxError> {
+        pending.reply(cx, &number)?;
         if !matches!(result.into_result(), Ok(Ok(()))) {
             self.balance += ticket.euros * EURO;
         }
@@ -194,6 +214,7 @@ struct Order {
 struct Book {
     count: u64,
     removed_euros: i64,
+    is_closed: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -204,7 +225,12 @@ struct Orders {
 
 #[statekeeper::actor(name = "book", tables(ORDERS))]
 impl Book {
-    const VERSION: u32 = RELEASE;
+    const VERSION: u32 = SCHEMA;
+
+    #[public]
+    fn close(&mut self, is_closed: bool) {
+        self.is_closed = is_closed;
+    }
 
     #[public]
     async fn place(
@@ -213,6 +239,9 @@ impl Book {
         euros: i64,
         note: String,
     ) -> Result<(), BoxError> {
+        if self.is_closed {
+            return Err("the book is closed".into());
+        }
         let mut orders = cx.table(ORDERS).await?;
         let amount = euros * EURO;
         orders.insert(self.count, &Order { amount, note })?;
@@ -257,8 +286,6 @@ struct Turnstile {
 
 #[statekeeper::actor(name = "turnstile")]
 impl Turnstile {
-    const DURABLE: bool = true;
-
     #[public]
     async fn pass(&mut self) {
         tokio::time::sleep(Duration::from_millis(250)).await;
@@ -271,9 +298,14 @@ impl Turnstile {
     }
 }
 
+async fn authorize(access: Access) -> Result<Grant, Denial> {
+    let user = access.request().headers.get("x-user");
+    let user = user.and_then(|name| name.to_str().ok());
+    user.map(Grant::to).ok_or(Denial::Unauthenticated)
+}
+
 pub(crate) fn hosting(app: App) -> App {
     let api = TypedApi::new("/actors")
-        .strict()
         .expose::<Account>()
         .expose_events::<Account>()
         .expose_deletion::<Account>()
@@ -281,16 +313,18 @@ pub(crate) fn hosting(app: App) -> App {
         .expose_deletion::<Book>()
         .expose::<Turnstile>()
         .allow_all();
-    let durable = TypedApi::new("/durable")
-        .strict()
-        .expose_durable::<Account>()
-        .allow_all();
+    let users = TypedApi::new("/users")
+        .expose::<Account>()
+        .expose_events::<Account>()
+        .expose::<Book>()
+        .expose_subscriptions()
+        .authorize(authorize);
     app.register(Account::actor())
         .register(Book::actor())
         .register(Turnstile::actor())
         .routes_with_api(api, move |node, actors| {
             Router::new()
                 .nest_service("/actors", actors)
-                .nest_service("/durable", durable.service(&node))
+                .nest_service("/users", users.service(&node))
         })
 }

@@ -11,8 +11,9 @@ use serde_json::Value;
 use statekeeper_harness::http::Request;
 use statekeeper_harness::lock;
 
-/// A later retry could be applied twice, since an id is remembered for five minutes.
-const RETRY_TIME: Duration = Duration::from_secs(240);
+/// After a kill, the send behind a later reply can wait minutes for the repair. Each retry renews
+/// its id.
+const RETRY_TIME: Duration = Duration::from_secs(900);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 pub(super) struct Client {

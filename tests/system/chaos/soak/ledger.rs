@@ -52,7 +52,7 @@ impl Ledger {
     pub(super) fn open(client: &Client, accounts: usize) -> Self {
         for_each(accounts, |account| {
             let arguments = json!({"profile": profile(account)});
-            client.post(&format!("/durable/account/{account}/open"), &arguments);
+            client.post(&format!("/actors/account/{account}/open"), &arguments);
         });
         Self {
             accounts: (0..accounts).map(|_| Mutex::default()).collect(),
@@ -71,7 +71,7 @@ impl Ledger {
             .sum()
     }
 
-    /// Carries out an operation, with an amount and an API by chance.
+    /// Carries out an operation, with an amount by chance.
     pub(super) fn operate(&self, client: &Client, account: usize, kind: Kind, rng: &mut Rng) {
         let (method, mut arguments) = match kind {
             Kind::Deposit => ("deposit", json!({})),
@@ -86,10 +86,9 @@ impl Ledger {
         let book = (account % BOOKS).to_string();
         arguments["ticket"] =
             json!({"id": client.new_id(), "euros": euros, "book": book, "note": NOTE});
-        let api = if rng.percent(10) { "durable" } else { "actors" };
 
         let mut operations = lock(&self.accounts[account]);
-        let reply = client.post(&format!("/{api}/account/{account}/{method}"), &arguments);
+        let reply = client.post(&format!("/actors/account/{account}/{method}"), &arguments);
         let number = reply.as_u64().expect("an account keeps its latest reply");
         Self::reconcile(account, &mut operations, number as usize - 1);
         operations.push(Operation {
@@ -97,6 +96,19 @@ impl Ledger {
             euros,
             acknowledged: Instant::now(),
             is_in_doubt: false,
+        });
+    }
+
+    /// Sets the field that the second release has added.
+    pub(super) fn tag_accounts(&self, client: &Client) {
+        for_each(self.accounts(), |account| {
+            if let tag @ 1.. = tag_of(account) {
+                let _turn = lock(&self.accounts[account]);
+                client.post(
+                    &format!("/actors/account/{account}/tag"),
+                    &json!({"tag": tag}),
+                );
+            }
         });
     }
 
@@ -161,8 +173,9 @@ impl Ledger {
         for_each(self.accounts(), |account| {
             let count = lock(&self.accounts[account]).len() as u64;
             let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(profile(account));
+            let (euros, tag) = (balances[account], tag_of(account));
             let expected =
-                json!({"count": count, "euros": balances[account], "profile_hash": hash});
+                json!({"count": count, "euros": euros, "profile_hash": hash, "tag": tag});
             assert_eq!(
                 statement(account),
                 expected,
@@ -217,6 +230,14 @@ fn assert_history(page: &Value, count: u64) {
         numbers,
         Vec::from_iter(count.saturating_sub(400) + 1..=count)
     );
+}
+
+/// The busy accounts and some others get a tag.
+fn tag_of(account: usize) -> usize {
+    match account < BUSY || account.is_multiple_of(20) {
+        true => account + 1,
+        false => 0,
+    }
 }
 
 /// A text that only this account has, and that compresses to no less than half.

@@ -1,10 +1,11 @@
 //! A soak test: one application uses all features at once, and meets one fault after the other.
 //!
-//! Its accounts take calls, and use sends with results, timers, jobs and events. Their work ends in
-//! the tables of books. Readers follow events and live reads. The nodes hold several times their
-//! memory on throttled disks, and a service writes restore points all the time.
+//! Its accounts take calls, and use sends with results, later replies, timers, jobs and events.
+//! Their work ends in the tables of books. Readers follow events and live reads, alone and on
+//! shared connections. The nodes hold several times their memory on throttled disks, and a service
+//! writes restore points all the time.
 //!
-//! A seed orders the faults, and joins each with a surge of load. After each, all alarms must end
+//! A seed orders the faults, and joins each with a surge. After each, all alarms must end
 //! and all readers must catch up. A calm period follows, in which the drift is measured. The first
 //! node keeps running through the second half, so that a leak has time to show. At the end the
 //! ledger must be exact: in this cluster, in a new one from a point that was written around a
@@ -28,7 +29,7 @@ mod reader;
 mod site;
 
 use std::sync::Mutex;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant, SystemTime};
 use std::{env, mem, thread};
 
@@ -41,7 +42,7 @@ use statekeeper_harness::{lock, seeded_rng};
 use client::{Client, for_each};
 use drift::Sample;
 use ledger::{BOOKS, BUSY, Kind, Ledger, PROFILE_BYTES};
-use reader::Reader;
+use reader::{Reader, Stream};
 use site::{MEMORY, NODES, Site};
 
 const CLIENTS: usize = 6;
@@ -61,10 +62,14 @@ enum Fault {
     /// Of one of these nodes.
     Kill(&'static [&'static str]),
     PowerLoss,
-    /// A rolling restart. The first one deploys the release that migrates.
+    HungDisk,
+    /// A rolling restart with the next of the [`RELEASES`], or else with the last one.
     Deploy,
     Erasure,
 }
+
+/// The second release adds a field, and is rolled back. The third one migrates.
+const RELEASES: [u8; 3] = [2, 1, 3];
 
 const KILL_ANY: Fault = Fault::Kill(&NODES);
 const KILL_NOT_FIRST: Fault = Fault::Kill(NODES.split_at(1).1);
@@ -73,6 +78,7 @@ const KILL_NOT_FIRST: Fault = Fault::Kill(NODES.split_at(1).1);
 enum Surge {
     TimerBurst,
     HotActor,
+    DeadLetters,
 }
 
 /// What differs between the short and the long form.
@@ -93,6 +99,7 @@ struct Soak {
     ledger: Ledger,
     clients: ClientLoop,
     readers: Vec<Reader>,
+    deploys: AtomicUsize,
     /// Those of the ordinary clients, with their retries.
     latencies: Mutex<Vec<Duration>>,
     began: Instant,
@@ -134,13 +141,17 @@ fn all_features_at_once_keep_an_exact_ledger_through_all_faults() {
 
     let last_point = soak.next_point();
     site.command("a", "backup verify repository");
+    let cluster = site.list("backup list repository")[0]["cluster"].clone();
     site.replace();
     for (point, after) in [(point, after), (last_point, Instant::now())] {
         let ledger = ledger.of_point_after(after);
         site.command(
             "a",
-            &format!("backup restore repository --point {point} --replace"),
+            &format!(
+                "backup restore repository --point {point} --replace --from-cluster {cluster}"
+            ),
         );
+        site.command("a", "cluster resume-import");
         soak.say(&format!("point {point} is restored"));
         ledger.audit(client);
         soak.wait_until_healthy();
@@ -172,11 +183,16 @@ impl Soak {
         let ledger = Ledger::open(&client, NODES.len() * node_bytes / (2 * PROFILE_BYTES));
         assert!(site.highest("offloaded_bytes") > (node_bytes as u64 - MEMORY) as f64);
         site.start_backup(form.backup_interval);
-        let books = (0..BOOKS).map(|book| format!("/actors/book/{book}/largest"));
-        let accounts = (0..4).map(|account| format!("/actors/account/{account}/statement"));
-        let reads = books.chain(accounts).map(Reader::of_read);
+        let streams = || {
+            let books = (0..BOOKS).map(|book| format!("/book/{book}/largest"));
+            let accounts = (0..4).map(|account| format!("/account/{account}/statement"));
+            let reads = books.chain(accounts).map(Stream::of_read);
+            reads.chain((2..8).map(Stream::of_events))
+        };
+        let shared = ["ann", "bob", "cy"].map(|user| Reader::shared(user, streams().collect()));
         Some(Self {
-            readers: reads.chain((2..8).map(Reader::of_events)).collect(),
+            readers: streams().map(Reader::plain).chain(shared).collect(),
+            deploys: AtomicUsize::new(0),
             form,
             site,
             client,
@@ -238,17 +254,19 @@ impl Soak {
     fn inject_faults(&self, rng: &mut Rng) -> Vec<Sample> {
         let end = Instant::now() + self.form.length;
         self.say("the accounts are open, and the load begins");
-        let mut due = vec![KILL_ANY, Fault::PowerLoss, Fault::Deploy, Fault::Erasure];
-        let mut surges = [Surge::TimerBurst, Surge::HotActor];
-        surges.rotate_left(rng.between(0, 2) as usize);
+        let mut due = vec![KILL_ANY, Fault::PowerLoss, Fault::HungDisk, Fault::Erasure];
+        due.extend(RELEASES.map(|_| Fault::Deploy));
+        let further = [KILL_ANY, Fault::PowerLoss, Fault::HungDisk, Fault::Deploy];
+        let mut surges = [Surge::TimerBurst, Surge::HotActor, Surge::DeadLetters];
+        surges.rotate_left(rng.between(0, 3) as usize);
         let mut samples = Vec::new();
         while !due.is_empty() || Instant::now() < end {
             let fault = match due.len() as u64 {
                 0 if Instant::now() + self.form.length / 2 > end => Some(KILL_NOT_FIRST),
-                0 => rng.pick(&[KILL_ANY, KILL_ANY, Fault::PowerLoss, Fault::Deploy]),
+                0 => rng.pick(&further),
                 left => Some(due.swap_remove(rng.between(0, left) as usize)),
             };
-            surges.reverse();
+            surges.rotate_left(1);
             self.step(fault.expect("a fault"), surges[0], rng);
             samples.push(self.calm());
         }
@@ -272,23 +290,47 @@ impl Soak {
                     }
                     thread::sleep(HOT_TIME / 2);
                 }
+                Surge::DeadLetters => {
+                    self.close_book(true);
+                    self.clients.wait_until("an order is a dead letter", || {
+                        self.site.highest("dead_letters") > 0.0
+                    });
+                }
             }
             thread::sleep(Duration::from_millis(rng.between(0, 5_000)));
             self.inject(fault, rng);
         });
+        self.close_book(false);
         self.wait_until_healthy();
-        for reader in &self.readers {
-            let count = self.client.get(&reader.read)["count"].as_u64();
+        for stream in self.readers.iter().flat_map(|reader| &reader.streams) {
+            let count = self.client.get(&format!("/actors{}", stream.read))["count"].as_u64();
             let count = count.expect("a count");
-            let what = format!("{} reaches {count}", reader.stream);
+            let what = format!("{} reaches {count}", stream.path);
             self.clients
-                .wait_until(&what, || reader.count.load(Relaxed) >= count);
+                .wait_until(&what, || stream.count.load(Relaxed) >= count);
         }
         let longest = lock(&self.latencies).drain(..).max().unwrap_or_default();
         let failures = self.client.take_failures();
         self.say(&format!(
             "recovered; longest call {longest:.1?}; retries {failures:?}"
         ));
+    }
+
+    fn close_book(&self, is_closed: bool) {
+        let arguments = json!({"is_closed": is_closed});
+        self.client.post("/actors/book/0/close", &arguments);
+    }
+
+    /// Retries the orders that the closed book has failed. No other work may fail.
+    fn retry_dead_letters(&self) {
+        let letters = self.site.list("dead-letter list");
+        for letter in &letters {
+            let error = letter["error"].as_str().expect("an error");
+            assert!(error.contains("the book is closed"), "{letter}");
+        }
+        if !letters.is_empty() {
+            self.say(&self.site.command("a", "dead-letter retry book"));
+        }
     }
 
     /// Sets timers in offloaded accounts, and returns when they are all due at once.
@@ -323,13 +365,25 @@ impl Soak {
                 site.power_on();
                 site.start_backup(self.form.backup_interval);
             }
+            // The backup service needs the volume of the first node.
+            Fault::HungDisk => {
+                let node = rng.pick(&NODES[1..]).expect("a node");
+                let seconds = rng.pick(&[20, 60]).expect("a time");
+                self.say(&format!("the disk of {node} hangs for {seconds} s"));
+                site.freeze_volume(node, seconds);
+                site.wait_ready(node);
+            }
             Fault::Deploy => {
-                let was_migrated = site.is_migrated.swap(true, Relaxed);
-                NODES.into_iter().for_each(|node| site.restart(node));
-                if !was_migrated {
-                    self.say("the new release runs");
-                    site.command("b", "type migrate book");
-                    site.command("b", "type migrate account");
+                let release = RELEASES[self.deploys.fetch_add(1, Relaxed).min(RELEASES.len() - 1)];
+                let previous = site.deploy(release);
+                self.say(&format!("release {release} runs"));
+                match (previous, release) {
+                    (1, 2) => self.ledger.tag_accounts(&self.client),
+                    (1, 3) => {
+                        site.command("b", "type migrate book");
+                        site.command("b", "type migrate account");
+                    }
+                    _ => {}
                 }
             }
             Fault::Erasure => {
@@ -358,6 +412,7 @@ impl Soak {
     fn wait_until_healthy(&self) {
         self.site.command("a", "node ok-to-stop --wait 5m");
         wait_long(|| {
+            self.retry_dead_letters();
             let alarms = self.site.alarms();
             let behind = self.site.highest("work_behind_seconds");
             (alarms.is_empty() && behind < 5.0)

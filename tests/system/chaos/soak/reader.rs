@@ -1,10 +1,9 @@
-//! Clients that follow an actor over server-sent events, and reconnect to any node as a browser
-//! does.
+//! Clients that follow actors over server-sent events, and reconnect to any node as a browser does.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use statekeeper_harness::clients::ClientLoop;
 use statekeeper_harness::http::{Request, Response};
 
@@ -12,28 +11,99 @@ use super::client::Client;
 
 const RECONNECT_PAUSE: Duration = Duration::from_millis(500);
 
+/// One connection.
 pub(super) struct Reader {
-    /// A live read, or the events of an account.
-    pub(super) stream: String,
+    /// The user whose subscriptions share the connection. None if it has one plain stream.
+    user: Option<&'static str>,
+    pub(super) streams: Vec<Stream>,
+}
+
+/// A live read, or the events of an account. Its paths are below that of an API.
+pub(super) struct Stream {
+    pub(super) path: String,
     /// A read whose reply has the `count` that the stream must reach.
     pub(super) read: String,
     /// The latest `count` in the stream.
     pub(super) count: AtomicU64,
 }
 
-/// What a reader remembers between two frames.
-#[derive(Default)]
+/// What a reader remembers of a stream between two frames.
+#[derive(Clone, Default)]
 struct Progress {
     last_event_id: Option<String>,
-    /// The number of the previous event, unless the stream has begun anew since.
+    /// The number of the previous event.
     number: Option<u64>,
-    has_gone_back: bool,
 }
 
 impl Reader {
+    pub(super) fn plain(stream: Stream) -> Self {
+        let (user, streams) = (None, vec![stream]);
+        Self { user, streams }
+    }
+
+    pub(super) fn shared(user: &'static str, streams: Vec<Stream>) -> Self {
+        let user = Some(user);
+        Self { user, streams }
+    }
+
+    /// Reads until the clients stop. No fault may take a stream back.
+    pub(super) fn run(&self, clients: &ClientLoop, client: &Client) {
+        let mut progress = vec![Progress::default(); self.streams.len()];
+        let mut response = None;
+        clients.repeat(|| {
+            response = response
+                .take()
+                .or_else(|| self.open(client, &progress))
+                .and_then(|mut open| self.read(&mut open, &mut progress).map(|()| open));
+            match response {
+                Some(_) => Duration::ZERO,
+                None => RECONNECT_PAUSE,
+            }
+        });
+    }
+
+    fn open(&self, client: &Client, progress: &[Progress]) -> Option<Response> {
+        let request = match self.user {
+            Some(user) => {
+                let streams = self.streams.iter().zip(progress);
+                let wanted = streams.map(|(stream, at)| json!({"path": stream.resumed_path(at)}));
+                Request::new("POST /users/-/subscriptions")
+                    .header("x-user", user)
+                    .json(&Value::from_iter(wanted).to_string())
+            }
+            None => {
+                let request = Request::new(&format!("GET /actors{}", self.streams[0].path));
+                let request = request.header("accept", "text/event-stream");
+                match &progress[0].last_event_id {
+                    Some(id) => request.header("last-event-id", id),
+                    None => request,
+                }
+            }
+        };
+        let response = request.send(client.any_node()).ok()?;
+        (response.status == 200).then_some(response)
+    }
+
+    /// Reads the next frames. None if one of the streams has ended.
+    fn read(&self, response: &mut Response, progress: &mut [Progress]) -> Option<()> {
+        let frames = response.piece().ok().filter(|it| it.ends_with("\n\n"))?;
+        for frame in frames.split("\n\n") {
+            let name = field(frame, "event: ").unwrap_or("message");
+            let (index, name) = name.split_once('/').unwrap_or(("0", name));
+            if name == "end" {
+                return None;
+            }
+            let index: usize = index.parse().expect("an index");
+            self.streams[index].take(name, frame, &mut progress[index]);
+        }
+        Some(())
+    }
+}
+
+impl Stream {
     pub(super) fn of_read(read: String) -> Self {
         Self {
-            stream: read.clone(),
+            path: read.clone(),
             read,
             count: AtomicU64::new(0),
         }
@@ -41,68 +111,34 @@ impl Reader {
 
     pub(super) fn of_events(account: usize) -> Self {
         Self {
-            stream: format!("/actors/account/{account}/-/events?last=1"),
-            ..Self::of_read(format!("/actors/account/{account}/statement"))
+            path: format!("/account/{account}/-/events?last=1"),
+            ..Self::of_read(format!("/account/{account}/statement"))
         }
     }
 
-    /// Reads until the clients stop. No fault may take the stream back.
-    pub(super) fn run(&self, clients: &ClientLoop, client: &Client) {
-        let mut progress = Progress::default();
-        let mut response = None;
-        clients.repeat(|| {
-            let stream = response.take().or_else(|| self.open(client, &progress));
-            let frames = stream.and_then(|mut stream| {
-                let frames = stream
-                    .piece()
-                    .ok()
-                    .filter(|frames| frames.ends_with("\n\n"))?;
-                response = Some(stream);
-                Some(frames)
-            });
-            let Some(frames) = frames else {
-                return RECONNECT_PAUSE;
-            };
-            for frame in frames.split("\n\n") {
-                self.take(frame, &mut progress);
-            }
-            assert!(
-                !progress.has_gone_back,
-                "{} has lost changes: {frames}",
-                self.stream
-            );
-            Duration::ZERO
-        });
-    }
-
-    fn open(&self, client: &Client, progress: &Progress) -> Option<Response> {
-        let mut request = Request::new(&format!("GET {}", self.stream));
-        request = request.header("accept", "text/event-stream");
-        if let Some(id) = &progress.last_event_id {
-            request = request.header("last-event-id", id);
+    /// The path of a subscription, which has no header for its position.
+    fn resumed_path(&self, progress: &Progress) -> String {
+        match &progress.last_event_id {
+            Some(id) => self.path.replace("last=1", &format!("after={id}")),
+            None => self.path.clone(),
         }
-        let response = request.send(client.any_node()).ok()?;
-        (response.status == 200).then_some(response)
     }
 
-    fn take(&self, frame: &str, progress: &mut Progress) {
-        let field = |name| frame.lines().find_map(|line| line.strip_prefix(name));
-        if let Some(id) = field("id: ") {
+    fn take(&self, name: &str, frame: &str, progress: &mut Progress) {
+        if let Some(id) = field(frame, "id: ") {
             progress.last_event_id = Some(id.to_owned());
         }
-        let Some(data) = field("data: ") else {
+        let Some(data) = field(frame, "data: ") else {
             return;
         };
         let data: Value = serde_json::from_str(data).unwrap_or_default();
-        match field("event: ").unwrap_or("message") {
-            "start" | "problem" => {}
-            "reset" => {
-                progress.number = None;
-                progress.has_gone_back = true;
-            }
+        let path = &self.path;
+        match name {
+            "start" | "problem" | "unchanged" => {}
             "reply" => {
                 let count = data["count"].as_u64().expect("a count");
-                progress.has_gone_back |= count < self.count.swap(count, Relaxed);
+                let before = self.count.swap(count, Relaxed);
+                assert!(count >= before, "{path} has lost changes: {frame}");
             }
             "message" => {
                 let number = data["number"].as_u64().expect("a number");
@@ -112,12 +148,15 @@ impl Reader {
                     .is_none_or(|last| number == last + 1);
                 assert!(
                     is_next && data["event"]["count"] == number,
-                    "{} has lost an event, or has one twice: {frame}",
-                    self.stream
+                    "{path} has lost an event, or has one twice: {frame}"
                 );
                 self.count.store(number, Relaxed);
             }
-            _ => panic!("{}: {frame}", self.stream),
+            _ => panic!("{path} has lost changes: {frame}"),
         }
     }
+}
+
+fn field<'a>(frame: &'a str, name: &str) -> Option<&'a str> {
+    frame.lines().find_map(|line| line.strip_prefix(name))
 }

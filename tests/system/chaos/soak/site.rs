@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::process::Command;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 use std::thread;
 
 use serde_json::Value;
@@ -35,8 +35,8 @@ pub(super) struct Site {
     name: String,
     /// Further options of Docker.
     options: String,
-    /// Whether nodes start with the release that migrates.
-    pub(super) is_migrated: AtomicBool,
+    /// The release with which nodes start.
+    release: AtomicU8,
     backup: Mutex<Option<KillOnDrop>>,
 }
 
@@ -47,7 +47,7 @@ impl Site {
             name: unique_name(&["info"])?,
             sandbox: Sandbox::new(),
             options: options.to_owned(),
-            is_migrated: AtomicBool::new(false),
+            release: AtomicU8::new(1),
             backup: Mutex::default(),
         };
         write_token(&site.sandbox.path("token"));
@@ -101,13 +101,10 @@ impl Site {
         let Self { name, options, .. } = self;
         let peer = |node: &str| self.sandbox.addr(self.addr(node).port() - 80);
         let list = NODES.map(|node| format!("{node}@{}", peer(node))).join(",");
-        let release = match self.is_migrated.load(Relaxed) {
-            true => "-e MIGRATED=1",
-            false => "",
-        };
+        let release = self.release.load(Relaxed);
         self.sh(&format!(
             "device=$(findmnt --noheadings --output SOURCE {node})
-            docker run --detach --name {name}-{node} --network host {options} {release} \
+            docker run --detach --name {name}-{node} --network host {options} -e RELEASE={release} \
             --memory {MEMORY} --memory-swap {MEMORY} \
             --device-read-iops $device:{IOPS} --device-read-bps $device:{BYTES_PER_SECOND} \
             --device-write-iops $device:{IOPS} --device-write-bps $device:{BYTES_PER_SECOND} \
@@ -130,9 +127,28 @@ impl Site {
         nodes.iter().for_each(|node| self.remove(node));
     }
 
-    /// Restarts a node gracefully, as the manual says.
-    pub(super) fn restart(&self, node: &str) {
-        self.command(node, "node ok-to-stop --wait 5m");
+    /// Lets each access to the volume of a node hang for some time.
+    pub(super) fn freeze_volume(&self, node: &str, seconds: u64) {
+        self.sh(&format!(
+            "fsfreeze --freeze {node}; sleep {seconds}; fsfreeze --unfreeze {node}"
+        ));
+    }
+
+    /// Restarts each node with this release, and returns the previous one.
+    pub(super) fn deploy(&self, release: u8) -> u8 {
+        let previous = self.release.swap(release, Relaxed);
+        let options = match release < previous {
+            true => "--allow-unreadable",
+            false => "",
+        };
+        for node in NODES {
+            self.command(node, &format!("node ok-to-stop --wait 5m {options}"));
+            self.restart(node);
+        }
+        previous
+    }
+
+    fn restart(&self, node: &str) {
         self.assert_all_run();
         let container = self.container(node);
         // The exit code is 1 if the volumes are too slow for a whole handover.
@@ -201,12 +217,17 @@ impl Site {
 
     /// The ids of the restore points without a mark, the oldest first.
     pub(super) fn points(&self) -> Vec<String> {
-        let listed = self.command("a", "backup list repository --json");
-        let listed: Value = serde_json::from_str(&listed).expect("JSON");
-        let points = listed["items"].as_array().expect("a list").iter();
+        let points = self.list("backup list repository").into_iter();
         let unmarked = points.filter(|point| point["marks"].as_array().is_some_and(Vec::is_empty));
         let ids = unmarked.map(|point| point["id"].as_str().expect("an id").to_owned());
         ids.collect()
+    }
+
+    /// The items that a command lists.
+    pub(super) fn list(&self, line: &str) -> Vec<Value> {
+        let listed = self.command("a", &format!("{line} --json"));
+        let listed: Value = serde_json::from_str(&listed).expect("JSON");
+        listed["items"].as_array().expect("a list").clone()
     }
 
     /// Runs a command of the program beside a node.
