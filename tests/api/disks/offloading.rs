@@ -345,7 +345,13 @@ async fn at_the_limit_of_the_disk_the_memory_fills_and_deleting_frees_both() -> 
         !alarms.iter().any(|it| has_alarm(&nodes, *it))
     })
     .await;
-    write(&node, count..count + FILLING, 'b').await?;
+    // The alarms end with the first free space, so these writes can overtake the compaction.
+    for_each(&node, count..count + FILLING, async |text| {
+        let is_stored = async || try_set(&text, 'b', BYTES).await == Some(true);
+        until("the write is admitted", is_stored).await;
+        Ok(())
+    })
+    .await?;
     check(&node, 1..2, Some('a')).await
 }
 

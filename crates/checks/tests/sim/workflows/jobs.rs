@@ -160,6 +160,7 @@ impl Cluster {
                 TaskStep::Kept(attempt, ended_at),
                 Err(CallError::Failed(Failure::BackPressure | Failure::TooLarge)),
             ) => {
+                task.is_delivering = true;
                 self.count("results offered without being stored");
                 let request = JobRequest::End(attempt.clone(), last_call(input));
                 return ask(self, &request, TaskStep::Offered(attempt, ended_at));

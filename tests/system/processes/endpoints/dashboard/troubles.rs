@@ -31,7 +31,6 @@ fn the_dashboard_names_each_trouble_and_shows_markup_as_text() {
         ODD_KEY,
         json!({"pay": {"error": ODD_ERROR, "failures": 9}}),
     );
-    cast(&cluster, "bob", json!({"verify": {"error": ODD_ERROR}}));
     cluster
         .node("b")
         .ask(r#"call ledger main {"record": {"text": "private"}}"#);
@@ -43,7 +42,12 @@ fn the_dashboard_names_each_trouble_and_shows_markup_as_text() {
     let mut browser = Browser::open(&cluster.sandbox, &format!("{site}?token={TOKEN}"));
     browser.wait_text("#headline", "2 of 3 nodes are serving. c is missing.");
     assert_eq!(browser.run("location.href"), site);
-    browser.wait_text("#problems", "Failing method account.verify");
+    // A failure is a problem for only a minute, and a browser can take longer to start.
+    wait_until("the dashboard names the failing method", || {
+        cast(&cluster, "bob", json!({"verify": {"error": ODD_ERROR}}));
+        let problems = browser.text("#problems");
+        problems.contains("Failing method account.verify")
+    });
     browser.wait_text("#problems", &format!("Failing job account {ODD_KEY}"));
     browser.wait_text("#problems", &format!("Stuck send account {ODD_KEY}"));
     for _ in 0..13 {
