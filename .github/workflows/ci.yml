@@ -26,7 +26,7 @@ jobs:
       volumes: [/var/lib/docker]
     env:
       # Without stages, the script chooses them by the version.
-      STAGES: ${{ github.event_name == 'schedule' && 'deep offloaded image' || inputs.stages }}
+      STAGES: ${{ github.event_name == 'schedule' && 'features deep offloaded image' || inputs.stages }}
     defaults:
       run:
         shell: bash
