@@ -8,6 +8,10 @@
 //! The time runs from the start of the write until the last page has the whole value. The pages
 //! share the main thread, whose processor time does not count. Figures are medians of the changes.
 //!
+//! On two cores, even with the library at `opt-level=1` and with debug assertions, a change takes
+//! 160 ms, and 1.05 times the processor time of one user. If the read asks for its caller, it takes
+//! 1.2 s, and 5.6 times as much.
+//!
 //! `cargo bench -- live [--pages N] [--changes N]`
 
 use std::fs;
