@@ -27,7 +27,7 @@ pub(super) struct Stream {
     pub(super) count: AtomicU64,
 }
 
-/// What a reader remembers of a stream between two frames.
+/// The position of a reader in one stream. It outlasts a connection.
 #[derive(Clone, Default)]
 struct Progress {
     last_event_id: Option<String>,

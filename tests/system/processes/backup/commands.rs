@@ -148,8 +148,9 @@ fn exports_reveal_an_incomplete_point_and_a_possible_loss() {
     bank.output("node forget d e --accept-loss");
     export_after_loss(&bank).assert_stderr(1, "but the cluster reports a possible loss");
     bank.output("cluster accept-loss");
-    wait_for("the export succeeds", || {
-        (bank.run("cluster export -").code == Some(0)).then_some(())
+    wait_for("the export succeeds without a warning", || {
+        let export = bank.run("cluster export -");
+        (export.code == Some(0) && export.stderr.is_empty()).then_some(())
     });
 }
 
